@@ -5,6 +5,7 @@
 
 mod environment;
 mod go;
+mod helm;
 mod python;
 mod rust;
 #[path = "../kubectl/world.rs"]

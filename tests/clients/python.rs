@@ -9,16 +9,12 @@ use crate::{
 
 /// Runs a script against a new server that accepts every write; returns the script's output.
 fn run(programs: &Path, script: &str, more: &[&str]) -> String {
-    let args = [&["free"], more].concat();
-    run_at(&World::up_with(1, "writes: direct\n"), programs, script, &args)
-}
-
-/// Runs a script against the first server of `world`; returns the script's output.
-fn run_at(world: &World, programs: &Path, script: &str, args: &[&str]) -> String {
+    let world = World::up_with(1, "writes: direct\n");
     let output = Command::new(programs.join("python"))
         .arg(Path::new(SOURCE).join(script))
         .arg(world.servers[0].kubeconfig())
-        .args(args)
+        .arg("free")
+        .args(more)
         .output()
         .unwrap();
     let out = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -52,23 +48,4 @@ fn answers_have_the_shape_that_the_openapi_documents_say() {
     let output = run(&programs, "contract.py", &[&requests]);
     let made = output.lines().find(|line| line.contains(" generated, ")).unwrap_or(&output);
     eprintln!("{}", made.trim());
-}
-
-/// What must not happen: a release that cannot be upgraded later, or Helm's own records in Git.
-#[test]
-fn helm_keeps_its_releases_where_git_holds_what_they_make() {
-    let Some(programs) = environment("helm_keeps_its_releases_where_git_holds_what_they_make")
-    else {
-        return;
-    };
-    let world = World::up(1);
-    let files = || world.git(&["ls-tree", "-r", "--name-only", "HEAD"]);
-    assert_eq!(run_at(&world, &programs, "releases.py", &["shop", "install"]), "2 deployed\n");
-    let made = files();
-    let of_release = ["service-demo.yaml", "deployment-demo.yaml", "serviceaccount-demo.yaml"];
-    assert!(of_release.iter().all(|file| made.contains(file)), "{made}");
-    assert!(!made.contains("secret"), "{made}");
-    let output = run_at(&world, &programs, "releases.py", &["shop", "go on"]);
-    assert_eq!(output, "1 superseded, 2 superseded, 3 superseded, 4 deployed\n");
-    assert!(!files().contains("demo"), "what was uninstalled is gone: {}", files());
 }
