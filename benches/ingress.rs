@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     convert::Infallible,
     net::{SocketAddr, TcpListener as StdListener},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Child, Command},
     time::{Duration, Instant},
 };
@@ -42,7 +42,7 @@ const BODY_BYTES: usize = 1024;
 const BACKEND: &str = "backend";
 
 pub(crate) fn run() -> Result<()> {
-    let Some(nginx) = nginx() else {
+    let Some(nginx) = common::program("nginx") else {
         eprintln!("needs nginx in PATH (Debian package nginx)");
         return Ok(());
     };
@@ -171,11 +171,6 @@ async fn client(at: SocketAddr, until: Instant) -> std::io::Result<Vec<f64>> {
         times.push(common::ms(begun.elapsed()));
     }
     Ok(times)
-}
-
-fn nginx() -> Option<PathBuf> {
-    let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join("nginx")).find(|path| path.exists())
 }
 
 /// nginx in front of the backend, configured as by ingress-nginx, without a log.

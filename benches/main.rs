@@ -5,20 +5,24 @@
 mod admission;
 mod common;
 mod dns;
+mod etcd;
 mod folders;
 mod idle;
 mod ingress;
 mod list;
+mod member;
 #[allow(dead_code, reason = "a measurement uses a part of it")]
 #[path = "../tests/pods/node.rs"]
 mod node;
 mod onefile;
 mod paths;
 mod placing;
+mod plain_etcd;
 mod pods;
 mod propose;
 mod push;
 mod put;
+mod restart;
 mod services;
 mod serving;
 mod sessions;
@@ -34,10 +38,11 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 20] = [
+const ALL: [(&str, Run); 22] = [
     ("admission", admission::run),
     ("bump", folders::bumped),
     ("dns", dns::run),
+    ("etcd", etcd::run),
     ("folders", folders::run),
     ("idle", idle::run),
     ("ingress", ingress::run),
@@ -50,6 +55,7 @@ const ALL: [(&str, Run); 20] = [
     ("propose", propose::run),
     ("push", push::run),
     ("put", put::run),
+    ("restart", restart::run),
     ("services", services::run),
     ("sessions", sessions::run),
     ("start", pods::start),

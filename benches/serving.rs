@@ -45,6 +45,8 @@ pub(crate) fn run(name: &str, dir: &Path) -> Result<()> {
         "bytes" => runtime.block_on(bytes(dir)),
         "loop" => runtime.block_on(bare_loop(dir)),
         "backend" | "proxy" => runtime.block_on(crate::ingress::part(name, dir)),
+        "kept" => runtime.block_on(crate::restart::part(dir)),
+        "member" => runtime.block_on(crate::member::part(dir)),
         "names" | "echo" => runtime.block_on(crate::dns::part(name)),
         _ => Err(format!("no part is named {name}").into()),
     }
@@ -137,7 +139,7 @@ async fn answer(server: Arc<Server>, dir: &Path, word: String) -> Result<String>
     Ok("done".to_owned())
 }
 
-fn namespace() -> Value {
+pub(crate) fn namespace() -> Value {
     json!({
         "apiVersion": "v1", "kind": "Namespace",
         "metadata": { "name": NAMESPACE, "annotations": { "mainstay.io/writes": "direct" } },
@@ -146,7 +148,7 @@ fn namespace() -> Value {
 }
 
 /// Stores objects as a controller would, with their status.
-async fn put(server: &Server, values: Vec<Value>) -> Result<()> {
+pub(crate) async fn put(server: &Server, values: Vec<Value>) -> Result<()> {
     let mut ops = Vec::new();
     for value in values {
         let has_status = value.get("status").is_some();

@@ -62,6 +62,12 @@ pub(crate) fn compare(ours: (&str, &[f64]), theirs: (&str, &[f64]), most: f64) {
     eprintln!("{:48} {ratio:.2} (at most {most}: {result})\n", "ratio, median of the pairs");
 }
 
+/// A program of the search path; `None` where it is not installed.
+pub(crate) fn program(name: &str) -> Option<PathBuf> {
+    let folders = std::env::var_os("PATH")?;
+    std::env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.exists())
+}
+
 /// A time in milliseconds.
 pub(crate) fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
