@@ -213,6 +213,8 @@ async fn pods_reach_other_nodes_on_any_network() {
     }
     assert_eq!(calls(&p1, (there, 8080)), ["p2 called by 10.244.1.5"]);
     both.iter().for_each(|ip| assert_eq!(send_much(&p1, &p2, *ip), 100 << 10, "{ip}"));
+    let sent = format!("conntrack -L -s 192.168.7.1 -p udp --dport {}", node::paths::TUNNEL_PORT);
+    assert_eq!(fabric.run("n1", &sent), "", "the tunnel takes no entries");
     // The firewall of the node does not keep its pods from Services that the node itself answers.
     serve(&fabric.path("n1"), "api", 6443);
     assert_eq!(calls(&p1, (API, 443)), ["api called by 10.244.1.5"]);

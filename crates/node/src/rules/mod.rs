@@ -39,6 +39,7 @@
 //! firewall of the host says |
 //! | `KUBE-PODS` | raw | drops packets that should have come encrypted; lets other nodes reach pods
 //! past the drops that Docker 28 adds |
+//! | `KUBE-TUNNEL` | raw | keeps the packets that the tunnel sends out of connection tracking |
 
 mod endpoints;
 mod family;
@@ -194,13 +195,14 @@ const fn jump(table: Table, from: &'static str, rule: &'static str, to: &'static
 
 /// The jumps, in the order in which they are placed. They must be at the head of their chains,
 /// before Docker's isolation rules.
-pub const JUMPS: [Jump; 13] = {
+pub const JUMPS: [Jump; 14] = {
     use Table::{Filter, Nat, Raw};
     const NEW_EXTERNAL: &str = "-m conntrack --ctstate NEW -j KUBE-EXTERNAL-SERVICES";
     const NEW_SERVICE: &str = "-m conntrack --ctstate NEW -j KUBE-SERVICES";
     const FIREWALL: &str = "-j KUBE-FIREWALL";
     [
         jump(Raw, "PREROUTING", "-j KUBE-PODS", "KUBE-PODS"),
+        jump(Raw, "OUTPUT", "-j KUBE-TUNNEL", "KUBE-TUNNEL"),
         jump(Filter, "INPUT", NEW_EXTERNAL, "KUBE-EXTERNAL-SERVICES"),
         jump(Filter, "INPUT", FIREWALL, "KUBE-FIREWALL"),
         jump(Filter, "INPUT", "-j KUBE-INPUT", "KUBE-INPUT"),
@@ -219,8 +221,9 @@ pub const JUMPS: [Jump; 13] = {
 };
 
 /// The chains that always exist. A check reads these first.
-pub const FIXED_CHAINS: [(Table, &str); 11] = [
+pub const FIXED_CHAINS: [(Table, &str); 12] = [
     (Table::Raw, "KUBE-PODS"),
+    (Table::Raw, "KUBE-TUNNEL"),
     (Table::Filter, "KUBE-EXTERNAL-SERVICES"),
     (Table::Filter, "KUBE-FIREWALL"),
     (Table::Filter, "KUBE-FORWARD"),

@@ -81,6 +81,7 @@ pub(super) fn render(facts: &Facts<IpAddr>, services: ServiceRules) -> Ruleset {
     rules.put(Table::Filter, "KUBE-FIREWALL", martians.into_iter().collect());
     rules.put(Table::Filter, "KUBE-INPUT", input(facts));
     rules.put(Table::Raw, "KUBE-PODS", arrivals(facts));
+    rules.put(Table::Raw, "KUBE-TUNNEL", untracked(facts, "--src-type").into_iter().collect());
     rules
 }
 
@@ -90,7 +91,19 @@ pub(super) fn render(facts: &Facts<IpAddr>, services: ServiceRules) -> Ruleset {
 fn arrivals(facts: &Facts<IpAddr>) -> Vec<String> {
     let drop = |pods: &Cidr<IpAddr>| format!("-s {pods} ! -i {ENCRYPTED_DEVICES} -j DROP");
     let accept = format!("-d {} -j ACCEPT", facts.pod_cidr);
-    facts.encrypted.iter().map(drop).chain([accept]).collect()
+    facts.encrypted.iter().map(drop).chain([accept]).chain(untracked(facts, "--dst-type")).collect()
+}
+
+/// Keeps the tunnel's own packets out of connection tracking. No answer comes to their source port,
+/// so each of them would count as a new connection and pass all rules for those, and each
+/// connection of pods would take three entries. `side` is the address that must be this node's.
+fn untracked(facts: &Facts<IpAddr>, side: &str) -> Option<String> {
+    let ours = format!("-p udp -m udp --dport {TUNNEL_PORT} -m addrtype {side} LOCAL");
+    facts
+        .tunnel
+        .as_ref()
+        .filter(|nodes| !nodes.is_empty())
+        .map(|_| format!("{ours} -j CT --notrack"))
 }
 
 /// Packets to 127.0.0.0/8 that do not come from this node. Node ports on 127.0.0.1 need

@@ -60,6 +60,7 @@ fn check(services: &[Service], slices: &[EndpointSlice], expect: Expect) {
         "KUBE-MARK-MASQ",
         "KUBE-PODS",
         "KUBE-POSTROUTING",
+        "KUBE-TUNNEL",
     ];
     let names = shared_chains::names(&facts());
     let mut text = String::new();
@@ -84,6 +85,7 @@ fn nothing() {
     expect![[r#"
         *raw
         :KUBE-PODS - [0:0]
+        :KUBE-TUNNEL - [0:0]
         -A KUBE-PODS -d 10.244.1.0/24 -j ACCEPT
         COMMIT
         *filter

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Contents, Facts, Family, to_address, to_node};
+use super::{Contents, Facts, Family, allowed, number, to_address, to_node};
 use crate::dns::DNS_PORT;
 
 /// Before `dstnat` and `srcnat`, where iptables translates: the first translation counts, and
@@ -57,9 +57,16 @@ fn to_this_node(family: Family) -> &'static str {
 fn services(facts: &Facts<IpAddr>) -> Vec<String> {
     let family = facts.family();
     let (ip, to_address) = (family.in_nftables(), to_address(family));
+    // Who is not allowed finds no endpoint, and `refusals` drops the packet.
+    let guard = |protocol| {
+        let (number, set) = (number(protocol), allowed(protocol));
+        let caller = format!("{ip} saddr . {ip} daddr . th dport");
+        format!("meta l4proto {number} {to_address} @guarded {caller} != @{set} accept")
+    };
     vec![
-        // Who is not allowed finds no endpoint, and `refusals` drops the packet.
-        format!("{to_address} @guarded {ip} saddr . {to_address} != @allowed accept"),
+        guard("tcp"),
+        guard("udp"),
+        guard("sctp"),
         format!("{} {to_address} vmap @outsiders", outsiders(facts)),
         format!("{to_address} vmap @services"),
         format!("{} goto node", to_this_node(family)),

@@ -13,14 +13,13 @@
 //! |---|---|
 //! | `services` | front → the chain that chooses one of its endpoints |
 //! | `endpoints` | address and port of a front, number from 0 → address and port of an endpoint |
-//! | `outsiders` | the same as `services` under `externalTrafficPolicy: Local`, for callers that
-//! are
-//! neither pods nor this node |
+//! | `outsiders` | the same as `services` for callers from outside, under the policy `Local` |
 //! | `local-endpoints` | their endpoints |
 //! | `udp-endpoints`, … | the same two for UDP and SCTP |
 //! | `host-ports` | front → the pod with that port of the node |
 //! | `refusals` | front → refuse or drop, after nothing was translated |
-//! | `guarded`, `allowed` | fronts with source ranges; the range and front of each allowed caller |
+//! | `guarded` | fronts with source ranges |
+//! | `allowed`, `udp-allowed`, … | each allowed range, with the address and port of its front |
 //! | `hairpin` | this node's endpoints, twice: a pod that reaches itself |
 //! | `clients-…` | the clients that an endpoint keeps (`sessionAffinity: ClientIP`) |
 //!
@@ -60,7 +59,7 @@ use super::{
 };
 
 /// The maps and sets that always exist, by kind and name, with their types.
-fn collections(family: Family) -> [(&'static str, &'static str, String); 13] {
+fn collections(family: Family) -> [(&'static str, &'static str, String); 15] {
     let (ip, address) = (family.in_nftables(), address_type(family));
     let front = format!("type {address} . inet_proto . inet_service");
     let verdicts = || format!("{front} : verdict");
@@ -71,6 +70,7 @@ fn collections(family: Family) -> [(&'static str, &'static str, String); 13] {
         let target = format!("{ip} daddr . {protocol} dport");
         format!("typeof {target} . numgen random mod 2 : {target}")
     };
+    let ranges = || format!("type {address} . {address} . inet_service; flags interval");
     [
         ("map", "services", verdicts()),
         ("map", "outsiders", verdicts()),
@@ -84,12 +84,20 @@ fn collections(family: Family) -> [(&'static str, &'static str, String); 13] {
         ("map", "local-sctp-endpoints", endpoints("sctp")),
         ("set", "hairpin", format!("type {address} . {address}")),
         ("set", "guarded", front.clone()),
-        (
-            "set",
-            "allowed",
-            format!("type {address} . {address} . inet_proto . inet_service; flags interval"),
-        ),
+        ("set", allowed("tcp"), ranges()),
+        ("set", allowed("udp"), ranges()),
+        ("set", allowed("sctp"), ranges()),
     ]
+}
+
+/// The set of allowed callers for a protocol. With the protocol in the key of a set of ranges, nft
+/// 1.0.6 swaps the bytes of that one byte, which newer kernels refuse.
+fn allowed(protocol: &str) -> &'static str {
+    match protocol {
+        "udp" => "udp-allowed",
+        "sctp" => "sctp-allowed",
+        _ => "allowed",
+    }
 }
 
 /// nft's word for the type of an address.
@@ -194,8 +202,10 @@ fn put_entrance(
     }
     if let Some(ranges) = entrance.from {
         table.put("guarded", key.clone(), "");
+        let address = entrance.front.address.unwrap_or(port.family.unspecified());
         for range in widest(ranges) {
-            table.put("allowed", format!("{} . {key}", printed(range)), "");
+            let caller = format!("{} . {address} . {}", printed(range), entrance.front.port);
+            table.put(allowed(port.protocol), caller, "");
         }
     }
     let verdict = match entrance.refusal {

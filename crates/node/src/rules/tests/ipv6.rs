@@ -49,8 +49,11 @@ fn a_service_has_the_same_chains_with_the_addresses_of_the_family() {
     expect![[r#"
         *raw
         :KUBE-PODS - [0:0]
+        :KUBE-TUNNEL - [0:0]
         -A KUBE-PODS -s fd00::af4:200/120 ! -i podwg+ -j DROP
         -A KUBE-PODS -d fd00::af4:100/120 -j ACCEPT
+        -A KUBE-PODS -p udp -m udp --dport 9347 -m addrtype --dst-type LOCAL -j CT --notrack
+        -A KUBE-TUNNEL -p udp -m udp --dport 9347 -m addrtype --src-type LOCAL -j CT --notrack
         COMMIT
         *filter
         :KUBE-EXTERNAL-SERVICES - [0:0]
@@ -108,7 +111,7 @@ fn a_service_has_the_same_chains_with_the_addresses_of_the_family() {
     };
     let nothing = nftables::Contents::default();
     expect![[r#"
-        add set ip6 mainstay allowed { type ipv6_addr . ipv6_addr . inet_proto . inet_service; flags interval; }
+        add set ip6 mainstay allowed { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
         add map ip6 mainstay endpoints { typeof ip6 daddr . tcp dport . numgen random mod 2 : ip6 daddr . tcp dport; }
         add set ip6 mainstay guarded { type ipv6_addr . inet_proto . inet_service; }
         add set ip6 mainstay hairpin { type ipv6_addr . ipv6_addr; }
@@ -118,8 +121,10 @@ fn a_service_has_the_same_chains_with_the_addresses_of_the_family() {
         add map ip6 mainstay local-udp-endpoints { typeof ip6 daddr . udp dport . numgen random mod 2 : ip6 daddr . udp dport; }
         add map ip6 mainstay outsiders { type ipv6_addr . inet_proto . inet_service : verdict; }
         add map ip6 mainstay refusals { type ipv6_addr . inet_proto . inet_service : verdict; }
+        add set ip6 mainstay sctp-allowed { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
         add map ip6 mainstay sctp-endpoints { typeof ip6 daddr . sctp dport . numgen random mod 2 : ip6 daddr . sctp dport; }
         add map ip6 mainstay services { type ipv6_addr . inet_proto . inet_service : verdict; }
+        add set ip6 mainstay udp-allowed { type ipv6_addr . ipv6_addr . inet_service; flags interval; }
         add map ip6 mainstay udp-endpoints { typeof ip6 daddr . udp dport . numgen random mod 2 : ip6 daddr . udp dport; }
         add chain ip6 mainstay filter-forward { type filter hook forward priority -1; }
         add chain ip6 mainstay filter-input { type filter hook input priority -1; }
@@ -148,7 +153,9 @@ fn a_service_has_the_same_chains_with_the_addresses_of_the_family() {
         add rule ip6 mainstay refusals ip6 daddr != ::1 fib daddr type local ip6 daddr & :: . meta l4proto . th dport vmap @refusals
         add rule ip6 mainstay refuse meta l4proto 6 reject with tcp reset
         add rule ip6 mainstay refuse reject with icmpv6 port-unreachable
-        add rule ip6 mainstay services ip6 daddr . meta l4proto . th dport @guarded ip6 saddr . ip6 daddr . meta l4proto . th dport != @allowed accept
+        add rule ip6 mainstay services meta l4proto 6 ip6 daddr . meta l4proto . th dport @guarded ip6 saddr . ip6 daddr . th dport != @allowed accept
+        add rule ip6 mainstay services meta l4proto 17 ip6 daddr . meta l4proto . th dport @guarded ip6 saddr . ip6 daddr . th dport != @udp-allowed accept
+        add rule ip6 mainstay services meta l4proto 132 ip6 daddr . meta l4proto . th dport @guarded ip6 saddr . ip6 daddr . th dport != @sctp-allowed accept
         add rule ip6 mainstay services ip6 saddr != fd00::af4:0/112 fib saddr type != local ip6 daddr . meta l4proto . th dport vmap @outsiders
         add rule ip6 mainstay services ip6 daddr . meta l4proto . th dport vmap @services
         add rule ip6 mainstay services ip6 daddr != ::1 fib daddr type local goto node

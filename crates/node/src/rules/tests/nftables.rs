@@ -24,7 +24,7 @@ fn check(services: &[Service], slices: &[EndpointSlice], expect: Expect) {
 #[test]
 fn nothing() {
     expect![[r#"
-        add set ip mainstay allowed { type ipv4_addr . ipv4_addr . inet_proto . inet_service; flags interval; }
+        add set ip mainstay allowed { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
         add map ip mainstay endpoints { typeof ip daddr . tcp dport . numgen random mod 2 : ip daddr . tcp dport; }
         add set ip mainstay guarded { type ipv4_addr . inet_proto . inet_service; }
         add set ip mainstay hairpin { type ipv4_addr . ipv4_addr; }
@@ -34,8 +34,10 @@ fn nothing() {
         add map ip mainstay local-udp-endpoints { typeof ip daddr . udp dport . numgen random mod 2 : ip daddr . udp dport; }
         add map ip mainstay outsiders { type ipv4_addr . inet_proto . inet_service : verdict; }
         add map ip mainstay refusals { type ipv4_addr . inet_proto . inet_service : verdict; }
+        add set ip mainstay sctp-allowed { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
         add map ip mainstay sctp-endpoints { typeof ip daddr . sctp dport . numgen random mod 2 : ip daddr . sctp dport; }
         add map ip mainstay services { type ipv4_addr . inet_proto . inet_service : verdict; }
+        add set ip mainstay udp-allowed { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
         add map ip mainstay udp-endpoints { typeof ip daddr . udp dport . numgen random mod 2 : ip daddr . udp dport; }
         add chain ip mainstay filter-forward { type filter hook forward priority -1; }
         add chain ip mainstay filter-input { type filter hook input priority -1; }
@@ -65,7 +67,9 @@ fn nothing() {
         add rule ip mainstay refusals ip daddr . meta l4proto . th dport vmap @refusals
         add rule ip mainstay refusals fib daddr type local ip daddr & 0.0.0.0 . meta l4proto . th dport vmap @refusals
         add rule ip mainstay refuse reject with icmp port-unreachable
-        add rule ip mainstay services ip daddr . meta l4proto . th dport @guarded ip saddr . ip daddr . meta l4proto . th dport != @allowed accept
+        add rule ip mainstay services meta l4proto 6 ip daddr . meta l4proto . th dport @guarded ip saddr . ip daddr . th dport != @allowed accept
+        add rule ip mainstay services meta l4proto 17 ip daddr . meta l4proto . th dport @guarded ip saddr . ip daddr . th dport != @udp-allowed accept
+        add rule ip mainstay services meta l4proto 132 ip daddr . meta l4proto . th dport @guarded ip saddr . ip daddr . th dport != @sctp-allowed accept
         add rule ip mainstay services ip saddr != 10.244.0.0/16 fib saddr type != local ip daddr . meta l4proto . th dport vmap @outsiders
         add rule ip mainstay services ip daddr . meta l4proto . th dport vmap @services
         add rule ip mainstay services fib daddr type local goto node
@@ -125,7 +129,7 @@ fn external_addresses_under_the_policy_local() {
             add rule ip mainstay keep-pods-2 ip saddr != 10.244.0.0/16 meta mark set meta mark | 0x4000
             add rule ip mainstay keep-pods-2 dnat ip to ip daddr . tcp dport . numgen random mod 2 map @endpoints
             add element ip mainstay allowed {
-            192.0.2.0/24 . 192.0.2.1 . 6 . 80,
+            192.0.2.0/24 . 192.0.2.1 . 80,
             }
             add element ip mainstay endpoints {
             10.96.0.60 . 80 . 0 : 10.244.1.5 . 8080,
@@ -168,7 +172,7 @@ fn external_addresses_under_the_policy_local() {
             add rule ip mainstay keep-pods-1 ip saddr != 10.244.0.0/16 meta mark set meta mark | 0x4000
             add rule ip mainstay keep-pods-1 dnat ip to ip daddr . tcp dport . numgen random mod 1 map @endpoints
             add element ip mainstay allowed {
-            192.0.2.0/24 . 192.0.2.1 . 6 . 80,
+            192.0.2.0/24 . 192.0.2.1 . 80,
             }
             add element ip mainstay endpoints {
             10.96.0.60 . 80 . 0 : 10.244.2.7 . 8080,
