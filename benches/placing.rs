@@ -168,6 +168,7 @@ impl Log {
                 now: NOW,
                 last_heard: &last_heard,
                 unheard: &unheard,
+                steps: mainstay::model::ClockSteps::NONE,
                 timing: &timing,
                 root_ca: "",
                 servers: &[],

@@ -451,10 +451,6 @@ fn error(e: bollard::errors::Error) -> Error {
 }
 
 impl Runtime for Machine {
-    fn now(&self) -> Timestamp {
-        Timestamp(jiff::Timestamp::now().as_millisecond())
-    }
-
     async fn list(&self, uid: Option<&str>) -> Result<BTreeMap<String, MachinePod>, Error> {
         let ids = self.ids(uid).await?;
         let count = ids.len();

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, stream::BoxStream};
 use model::{
-    Key, Object, Timestamp,
+    ClockStep, Clocks, Key, Object, Timestamp,
     session::{ObservedEvent, ObservedPod},
 };
 use node::{
@@ -21,9 +21,13 @@ use serde_json::Value;
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, JoinSet},
+    time::Instant,
 };
 
-use super::runtime::{LogOptions, LogStream, Runtime};
+use super::{
+    clock,
+    runtime::{LogOptions, LogStream, Runtime},
+};
 
 /// Requests that may wait for the loop, which takes requests at once.
 const REQUESTS: usize = 16;
@@ -152,6 +156,7 @@ pub fn start<R: Runtime>(
     let driver = Driver {
         runtime: runtime.clone(),
         pods,
+        clocks: clock::both(),
         inbox,
         outbox,
         statuses: BTreeMap::new(),
@@ -166,6 +171,8 @@ pub fn start<R: Runtime>(
 struct Driver<R> {
     runtime: R,
     pods: Pods,
+    /// The clocks at the last event.
+    clocks: Clocks,
     inbox: mpsc::Receiver<Request>,
     outbox: mpsc::Sender<Observation>,
     /// The newest report of each pod that waits for the reader.
@@ -209,8 +216,18 @@ impl<R: Runtime> Driver<R> {
                 Woken::Sent => continue,
                 Woken::End => return,
             };
-            let now = self.runtime.now();
-            let effects = self.pods.apply(event, now);
+            self.apply(event);
+        }
+    }
+
+    fn apply(&mut self, event: Event) {
+        let earlier = std::mem::replace(&mut self.clocks, clock::both());
+        let step = self.clocks.step_since(earlier);
+        if let Some(ClockStep { from, to }) = step {
+            tracing::warn!(event = "the clock was set", %from, %to);
+        }
+        for event in step.map(Event::ClockSet).into_iter().chain([event]) {
+            let effects = self.pods.apply(event, self.clocks.now);
             self.begin(effects);
         }
     }
@@ -218,7 +235,8 @@ impl<R: Runtime> Driver<R> {
     /// Waits for the next event, and changes only queues.
     async fn select(&mut self) -> Woken {
         let wake = self.pods.wake();
-        let sleep = wake.map(|at| at.since(self.runtime.now()));
+        let passed = clock::both().uptime.saturating_sub(self.clocks.uptime);
+        let sleep = wake.map(|at| at.since(self.clocks.now + passed));
         let waiting = !self.statuses.is_empty() || !self.events.is_empty();
         tokio::select! {
             biased;
@@ -332,7 +350,7 @@ async fn perform<R: Runtime>(runtime: R, effect: Effect) -> TaskResult {
             plain(Event::Stepped { uid: want.uid.clone(), step, result, found })
         }
         Effect::Image { image, pull, logins } => {
-            let begun = runtime.now();
+            let begun = Instant::now();
             let pulled = match pull {
                 Some(_) => runtime.pull(&image, &logins).await,
                 None => Ok(()),
@@ -341,7 +359,7 @@ async fn perform<R: Runtime>(runtime: R, effect: Effect) -> TaskResult {
                 Ok(()) => runtime.find_image(&image).await,
                 Err(e) => Err(e),
             };
-            let took = runtime.now().since(begun);
+            let took = begun.elapsed();
             plain(Event::Image { image, pulled: pull, took, result })
         }
         Effect::Stop { uid, id, hook, grace, signal, pod_ip } => {

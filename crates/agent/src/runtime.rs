@@ -8,7 +8,6 @@ use std::{
 };
 
 use futures_util::stream::BoxStream;
-use model::Timestamp;
 use node::{
     Assignment,
     credentials::{Credential, CredentialNeed},
@@ -67,9 +66,6 @@ pub enum Process {
 
 /// A machine that runs pods. Every call ends within a deadline of its own.
 pub trait Runtime: Clone + Send + Sync + 'static {
-    /// The machine's clock.
-    fn now(&self) -> Timestamp;
-
     /// All pods that have containers or files on the machine, by uid; with `uid`, only this pod.
     fn list(
         &self,

@@ -173,7 +173,7 @@ async fn logs<R: Runtime>(
     Path((namespace, pod, container)): Path<(String, String, String)>,
     Query(query): Query<LogQuery>,
 ) -> Response {
-    let options = query.options(pods.runtime().now());
+    let options = query.options(crate::clock::now());
     match pods.logs(&namespace, &pod, Some(&container), &options).await {
         Ok(stream) => Body::from_stream(stream.map(|part| part.map_err(std::io::Error::other)))
             .into_response(),

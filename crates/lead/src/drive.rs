@@ -8,14 +8,14 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::Node;
-use model::{GroupKind, NodeName, Timestamp};
+use model::{ClockSteps, Clocks, GroupKind, NodeName, Timestamp};
 use plan::{
     Agenda, ENTRY_COMMANDS_MAX, Inputs, Pool, Proposal, Timing,
     survivors::{SettledView, Survivors},
 };
 use state::{Command, Outcome, Refusal, View};
 
-use super::{agents::Agents, clock::Clocks};
+use super::agents::Agents;
 
 /// The inputs of controllers that stay the same while a server runs.
 #[derive(Clone, Debug, Default)]
@@ -47,8 +47,9 @@ pub struct Driver {
     start: Duration,
     addresses: Vec<SocketAddr>,
     survivors: Arc<Survivors>,
-    /// The wall clock at the last round.
-    last: Timestamp,
+    /// The clocks at the last round.
+    last: Clocks,
+    steps: ClockSteps,
 }
 
 /// A command of a controller that State refused.
@@ -71,7 +72,8 @@ impl Driver {
             start: clocks.uptime,
             addresses: Vec::new(),
             survivors: Arc::default(),
-            last: clocks.now,
+            last: clocks,
+            steps: ClockSteps::default(),
         }
     }
 
@@ -89,17 +91,18 @@ impl Driver {
         servers: ServerFacts,
         clocks: Clocks,
     ) -> Vec<Proposal> {
-        // No change of State shows which objects these affect. A clock that was set back would
-        // delay what is due at a certain time.
-        if self.has_news(agents) || self.addresses != servers.addresses || clocks.now < self.last {
+        let step = clocks.step_since(self.last).inspect(|step| self.steps.push(*step));
+        // No change of State shows which objects these affect.
+        if self.has_news(agents) || self.addresses != servers.addresses || step.is_some() {
             self.agenda = Agenda::default();
         }
-        (self.addresses, self.last) = (servers.addresses, clocks.now);
+        (self.addresses, self.last) = (servers.addresses, clocks);
         self.survivors.clone_from(agents.survivors());
         let (last_heard, unheard) = self.last_heard(view, agents, servers.last_heard, clocks);
         let DriverConfig { timing, pool, root_ca } = &*self.config;
         let inputs = Inputs {
             now: clocks.now,
+            steps: &self.steps,
             last_heard: &last_heard,
             unheard: &unheard,
             timing,

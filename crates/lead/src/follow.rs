@@ -97,7 +97,7 @@ impl Follower {
     /// When to ask for the next work if State does not change before. It is later than `now` once
     /// [`next`](Self::next) has no work.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Timestamp {
-        let end = |pause: Option<Pause>| pause.map_or(now, Pause::end);
+        let end = |pause: Option<Pause>| pause.map_or(now, |pause| pause.end(now));
         let reason = self.has_reason(view, now).then(|| end(self.brief));
         let units = units::of(view, &self.source).map(|(unit, _)| unit.key().name.as_str());
         let thaws = units.chain([self.source.as_str()]).filter_map(|n| freeze::wake_at(view, n));

@@ -89,10 +89,10 @@ impl Keeper {
             }
             let stuck = way_back(view, name).map(|(bad, _)| CommitName::new(name, &bad));
             if let Some(stuck) = stuck {
-                return self.stuck.get(&stuck).map(|pause| pause.end());
+                return self.stuck.get(&stuck).map(|pause| pause.end(now));
             }
             let lost = drift::gone(view, name);
-            lost.iter().filter_map(|key| self.restored.get(key)).map(|pause| pause.end()).min()
+            lost.iter().filter_map(|key| self.restored.get(key)).map(|pause| pause.end(now)).min()
         };
         self.names(view).filter_map(wake).min()
     }

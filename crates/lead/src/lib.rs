@@ -8,7 +8,6 @@
 
 mod admit;
 mod agents;
-mod clock;
 mod drive;
 mod follow;
 mod keep;
@@ -24,7 +23,6 @@ mod units;
 
 pub use admit::{Admission, AdmissionWork, Verdict, problems_of};
 pub use agents::Agents;
-pub use clock::Clocks;
 pub use drive::{Driver, DriverConfig, PlanRefusal, ServerFacts, entries};
 pub use follow::{FollowWork, Follower, Tip, poll_after, tip};
 pub use keep::{KeepWork, Keeper};

@@ -51,7 +51,7 @@ impl Notifier {
     /// When to ask for the next work if State does not change before; `None` when no notice waits.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Option<Timestamp> {
         let waits = view.due_notices(&self.receiver).next().is_some();
-        waits.then(|| self.retry.at().unwrap_or(now))
+        waits.then(|| self.retry.at(now).unwrap_or(now))
     }
 
     /// Notes whether the notice has left the outbox.

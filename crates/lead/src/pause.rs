@@ -17,13 +17,13 @@ impl Pause {
         Self { since, length }
     }
 
-    /// The end, on a clock that nobody sets.
-    pub(crate) fn end(self) -> Timestamp {
-        self.since + self.length
+    /// The end; now, when the clock was set back.
+    pub(crate) fn end(self, now: Timestamp) -> Timestamp {
+        if now < self.since { now } else { self.since + self.length }
     }
 
     pub(crate) fn is_over(self, now: Timestamp) -> bool {
-        now < self.since || now >= self.end()
+        now >= self.end(now)
     }
 }
 
@@ -36,5 +36,6 @@ mod tests {
         let pause = Pause::new(Timestamp(3_600_000), Duration::from_secs(30));
         let is_over = [3_600_000, 3_629_999, 3_630_000, 0].map(|ms| pause.is_over(Timestamp(ms)));
         assert_eq!(is_over, [false, false, true, true]);
+        assert_eq!(pause.end(Timestamp(7)), Timestamp(7));
     }
 }

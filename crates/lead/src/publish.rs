@@ -98,7 +98,7 @@ impl Publisher {
         self.burst.see(view, now);
         let begins = self.is_first(view).then_some(now);
         let due = begins.or_else(|| self.burst.due())?;
-        Some(self.retry.at().map_or(due, |again| again.max(due)))
+        Some(self.retry.at(now).map_or(due, |again| again.max(due)))
     }
 
     /// Whether the branch shows everything, as far as this leader knows.

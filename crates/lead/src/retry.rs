@@ -43,8 +43,8 @@ impl Retry {
     }
 
     /// The time of the next attempt; `None` after a success.
-    pub(crate) fn at(&self) -> Option<Timestamp> {
-        self.pause.map(Pause::end)
+    pub(crate) fn at(&self, now: Timestamp) -> Option<Timestamp> {
+        self.pause.map(|pause| pause.end(now))
     }
 
     /// Whether it is too early for the next attempt.
@@ -64,7 +64,7 @@ mod tests {
         let pauses = [2, 4, 8, 16, 32, 60, 60].map(|seconds| seconds * 1000);
         for pause in pauses {
             retry.failed(Timestamp(0));
-            assert_eq!(retry.at(), Some(Timestamp(pause)));
+            assert_eq!(retry.at(Timestamp(0)), Some(Timestamp(pause)));
         }
         assert!(retry.is_pause(Timestamp(59_999)));
         assert!(!retry.is_pause(Timestamp(60_000)));

@@ -43,7 +43,7 @@ impl Reverter {
 
     /// When to ask for the next work if State does not change before; `None` when nothing is due.
     pub fn wake_at(&self, view: &View, now: Timestamp) -> Option<Timestamp> {
-        self.first(view).map(|_| self.retry.at().unwrap_or(now))
+        self.first(view).map(|_| self.retry.at(now).unwrap_or(now))
     }
 
     fn first<'a>(&self, view: &'a View) -> Option<(u64, &'a CommitName)> {

@@ -54,6 +54,7 @@
 //! | sealed | encrypted, so that only its recipients can read it; [`Seal`] |
 
 mod cidr;
+mod clock;
 mod decoding;
 mod hash;
 mod ids;
@@ -72,6 +73,7 @@ mod toleration;
 mod volume;
 
 pub use cidr::{Address, Cidr, CidrError};
+pub use clock::{ClockStep, ClockSteps, Clocks};
 pub use decoding::{explain, reworded};
 pub use hash::{fnv1a, fnv1a_from, name_suffix};
 pub use ids::{CommitId, CommitName, MAIN_SOURCE, RequestId, Revision};

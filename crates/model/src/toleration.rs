@@ -21,15 +21,23 @@ pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 }
 
 /// The time at which a pod has to leave its node because of the node's taints; `None` when the pod
-/// may stay.
-pub fn leaves_at(pod: &Pod, node: &Node) -> Option<Timestamp> {
+/// may stay. `after` gives the time at which so many seconds have passed since a stored time.
+pub fn leaves_at(
+    pod: &Pod,
+    node: &Node,
+    after: impl Fn(Timestamp, i64) -> Timestamp,
+) -> Option<Timestamp> {
     let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     let evicting = taints.filter(|taint| taint.effect == "NoExecute");
-    evicting.filter_map(|taint| tolerated_until(pod, taint)).min()
+    evicting.filter_map(|taint| tolerated_until(pod, taint, &after)).min()
 }
 
 /// The shortest toleration that covers the taint decides; without one, the pod leaves at once.
-fn tolerated_until(pod: &Pod, taint: &Taint) -> Option<Timestamp> {
+fn tolerated_until(
+    pod: &Pod,
+    taint: &Taint,
+    after: impl Fn(Timestamp, i64) -> Timestamp,
+) -> Option<Timestamp> {
     let tolerations = pod.spec.iter().flat_map(|s| s.tolerations.iter().flatten());
     let covering: Vec<_> = tolerations.filter(|t| tolerates(t, taint)).collect();
     if covering.is_empty() {
@@ -43,5 +51,5 @@ fn tolerated_until(pod: &Pod, taint: &Taint) -> Option<Timestamp> {
     let conditions = pod.status.iter().flat_map(|s| s.conditions.iter().flatten());
     let mut bound = conditions.filter(|c| c.type_ == "PodScheduled" && c.status == "True");
     let bound = bound.find_map(|c| c.last_transition_time.as_ref()).map(Timestamp::from);
-    Some(added.max(bound.unwrap_or_default()).plus_seconds(seconds.max(0)))
+    Some(after(added.max(bound.unwrap_or_default()), seconds.max(0)))
 }

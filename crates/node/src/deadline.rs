@@ -13,17 +13,17 @@ pub(super) const EXCEEDED_TEXT: &str =
 
 /// The time until which the pod may be active, counted from the start time in its status. The time
 /// changes when the pod's deadline is shortened while it runs.
-pub(super) fn until(want: &Assignment, seen: &PodState) -> Option<Timestamp> {
+pub(super) fn until(want: &Assignment, seen: &PodState, now: Timestamp) -> Option<Timestamp> {
     let known = seen.previous.as_ref().and_then(|status| status.start_time.as_ref());
     let since = known.map(Timestamp::from).or(seen.start_time)?;
-    Some(since + want.active_max?)
+    Some(seen.memory.clock_steps.corrected(since, now) + want.active_max?)
 }
 
 /// Whether the pod was active for too long. A pod that ended before its deadline was not, even when
 /// its node notices the end later.
 pub fn is_exceeded(want: &Assignment, seen: &PodState, now: Timestamp) -> bool {
-    let Some(until) = until(want, seen) else { return false };
+    let Some(until) = until(want, seen, now) else { return false };
     let ends = want.app.iter().filter_map(|c| seen.newest(&c.name)?.state.exit());
     let ended = ends.map(|exit| exit.finished).max().filter(|_| is_over(want, seen));
-    ended.unwrap_or(now) >= until
+    ended.map_or(now, |at| seen.memory.clock_steps.corrected(at, now)) >= until
 }

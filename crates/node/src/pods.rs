@@ -8,6 +8,7 @@
 
 mod admit;
 mod advance;
+mod clock;
 mod find;
 mod record;
 mod words;
@@ -146,11 +147,13 @@ impl Pods {
             Event::Settings(settings) => self.on_settings(*settings),
             Event::Heard(at) => {
                 let was_fenced = self.fence(now).is_some();
-                self.heard = self.heard.max(Some(at));
+                // A heartbeat from the future was sent before the clock was set back.
+                self.heard = self.heard.max(Some(at.min(now)));
                 if !was_fenced || self.fence(now).is_some() {
                     return out;
                 }
             }
+            Event::ClockSet(step) => self.follow_clock(step),
             Event::Listed { sequence, result } => return self.on_listed(sequence, result, now),
             Event::Disconnected => self.lose(&mut out),
             Event::Changed(uid) => {

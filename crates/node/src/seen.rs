@@ -9,7 +9,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::PodStatus;
-use model::Timestamp;
+use model::{ClockSteps, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ipam::Addresses, probe, resources::Limits};
@@ -186,6 +186,17 @@ pub struct Memory {
     /// The last limits that were set on running containers, by id. When the engine sets other
     /// values, the agent does not try again.
     pub resized: BTreeMap<String, Limits>,
+    /// How the clock was set in the life of the pod. The engine and the status keep their times.
+    pub clock_steps: ClockSteps,
+}
+
+impl Memory {
+    /// What the clock calls a time that the engine has noted. A time that is still to come is from
+    /// before a step that this agent has not seen, and counts as long ago.
+    pub(crate) fn engine_time(&self, at: Timestamp, now: Timestamp) -> Timestamp {
+        let at = self.clock_steps.corrected(at, now);
+        if at > now { Timestamp::default() } else { at }
+    }
 }
 
 /// The name in [`Memory::failures`] for failures of the sandbox and the volumes; no container can

@@ -127,7 +127,7 @@ pub fn next_step(want: &Assignment, seen: &PodState, now: Timestamp) -> Step {
         Goal::Running if is_over(want, seen) => end(want, seen, now),
         Goal::Running if want.eviction.is_some() => end(want, seen, now),
         Goal::Running if deadline::is_exceeded(want, seen, now) => end(want, seen, now),
-        Goal::Running => bounded(start(want, seen, now), deadline::until(want, seen)),
+        Goal::Running => bounded(start(want, seen, now), deadline::until(want, seen, now)),
     }
 }
 
@@ -414,7 +414,7 @@ fn relaunch(
 ) -> Next {
     let ran = exit.finished.since(exit.started);
     let delay = backoff::before_restart(dead.backoff, ran);
-    let until = exit.finished + delay;
+    let until = seen.memory.engine_time(exit.finished, now) + delay;
     if now < until {
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({})",

@@ -21,7 +21,7 @@ use std::{
     net::SocketAddr,
 };
 
-use model::{Key, NodeName, Timestamp};
+use model::{ClockSteps, Key, NodeName, Timestamp};
 use state::{Change, Command, View};
 
 use self::survivors::Survivors;
@@ -46,6 +46,8 @@ pub use workloads::autoscaler;
 pub struct Inputs<'a> {
     /// The leader's clock.
     pub now: Timestamp,
+    /// How that clock was set while this server led.
+    pub steps: &'a ClockSteps,
     /// The time at which the leader last heard each node's agent, by the leader's clock. Leases are
     /// kept out of the log, so that an idle cluster writes nothing; a new leader begins with the
     /// time of its election for every node. A node that is missing here counts as heard just now:
@@ -65,6 +67,14 @@ pub struct Inputs<'a> {
     /// The addresses for Services of type LoadBalancer; when empty, these Services get the
     /// addresses of the nodes.
     pub pool: &'a Pool,
+}
+
+impl Inputs<'_> {
+    /// The time at which so many seconds have passed since a stored time. For limits whose end does
+    /// harm: a clock that is set brings it no nearer.
+    fn after(&self, since: Timestamp, seconds: i64) -> Timestamp {
+        self.steps.corrected(since, self.now).plus_seconds(seconds)
+    }
 }
 
 /// Times that an administrator may change; the defaults are Kubernetes'.

@@ -31,6 +31,7 @@ use serde_json::Value;
 use state::{Command, Keep, MAIN_SOURCE, View};
 
 use super::{
+    Inputs,
     batch::{Batch, PREFIX_MAX},
     pods,
 };
@@ -287,6 +288,12 @@ pub(super) fn waits_until(node: &Object) -> Option<Timestamp> {
     time_in(node, AWAITED).max(time_in(node, FENCED))
 }
 
+/// The end of a wait of [`Patience`] on the leader's clock, which somebody may have set since.
+pub(super) fn corrected(until: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
+    let longest = pods::FENCED_SECONDS.max(inputs.timing.node_return_seconds);
+    inputs.after(until.plus_seconds(-longest), longest)
+}
+
 fn time_in(node: &Object, annotation: &str) -> Option<Timestamp> {
     let until: jiff::Timestamp = node.annotation(annotation)?.parse().ok()?;
     Some(Timestamp(until.as_millisecond()))
@@ -311,19 +318,17 @@ pub(super) struct Wait {
 
 /// The number of awaited nodes.
 pub fn awaited(view: &View, now: Timestamp) -> usize {
-    marked(view, AWAITED, now).count()
+    marked(view, AWAITED).filter(|(_, until)| *until > now).count()
 }
 
-/// The nodes with a time that is still to come in an annotation, and that time. Decodes only nodes
-/// that have annotations, because a large cluster has thousands of nodes.
+/// The nodes with a time in an annotation, and that time. Decodes only nodes that have annotations,
+/// because a large cluster has thousands of nodes.
 fn marked<'a>(
     view: &'a View,
     annotation: &'a str,
-    now: Timestamp,
 ) -> impl Iterator<Item = (&'a Object, Timestamp)> {
     let nodes = view.of_kind(&GroupKind::of::<Node>(), None);
-    let marked = nodes.filter_map(move |node| Some((node, time_in(node, annotation)?)));
-    marked.filter(move |(_, until)| *until > now)
+    nodes.filter_map(move |node| Some((node, time_in(node, annotation)?)))
 }
 
 /// The waits for nodes of the previous cluster.
@@ -335,8 +340,12 @@ pub(super) struct Waits {
 
 impl Waits {
     /// Reads every node.
-    pub(super) fn of(view: &View, now: Timestamp) -> Self {
-        Self { every: wait_for(view, AWAITED, now), single: wait_for(view, FENCED, now) }
+    pub(super) fn of(view: &View, inputs: &Inputs<'_>) -> Self {
+        let wait = |annotation| {
+            let ends = marked(view, annotation).map(|(node, at)| (node, corrected(at, inputs)));
+            wait_for(ends, inputs.now)
+        };
+        Self { every: wait(AWAITED), single: wait(FENCED) }
     }
 
     /// The reason why this pod may not be bound to a node yet.
@@ -351,8 +360,11 @@ impl Waits {
     }
 }
 
-fn wait_for(view: &View, annotation: &str, now: Timestamp) -> Option<Wait> {
-    let awaited: Vec<(&Object, Timestamp)> = marked(view, annotation, now).collect();
+fn wait_for<'a>(
+    ends: impl Iterator<Item = (&'a Object, Timestamp)>,
+    now: Timestamp,
+) -> Option<Wait> {
+    let awaited: Vec<(&Object, Timestamp)> = ends.filter(|(_, until)| *until > now).collect();
     let until = awaited.iter().map(|(_, until)| *until).max()?;
     let named = awaited.iter().take(NAMED_MAX).map(|(node, _)| node.key().name.as_str());
     let mut names = named.collect::<Vec<_>>().join(", ");
@@ -478,7 +490,7 @@ impl Homecoming {
         if !commands.is_empty() {
             return Next::Propose(commands);
         }
-        match wait_for(view, AWAITED, now).filter(|_| patient) {
+        match wait_for(marked(view, AWAITED), now).filter(|_| patient) {
             Some(wait) => Next::Wait(self.until.map(|until| until.min(wait.until))),
             None => {
                 self.is_home = true;

@@ -43,6 +43,10 @@ struct Span {
 impl Burst {
     /// Counts new changes. The cost grows with the number of changes since the last call.
     pub fn see(&mut self, view: &View, now: Timestamp) {
+        if let Some(span) = &mut self.span {
+            // The clock may have been set back.
+            (span.first, span.last) = (span.first.min(now), span.last.min(now));
+        }
         let is_fresh = self.is_fresh(view);
         self.seen = view.revision();
         self.noted = newest_note(view).max(self.noted);

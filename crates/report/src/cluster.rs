@@ -374,7 +374,8 @@ fn counts(view: &View) -> BTreeMap<String, KindCount> {
 pub(super) fn node_summary(view: &View, node: &Node) -> NodeSummary {
     let name = NodeName::new(node.metadata.name.as_deref().unwrap_or_default());
     let staying = view.pods_on(&name).filter(|pod| !pod.is_terminating());
-    let leaves_at = staying.filter_map(|pod| leaves_at(pod.view()?, node)).min();
+    let leaves_at =
+        staying.filter_map(|pod| leaves_at(pod.view()?, node, Timestamp::plus_seconds)).min();
     let pods_leave_at = leaves_at.map(|at| at.max(Timestamp(0)).to_string());
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
     let pods = allocatable.and_then(|amounts| amounts.get("pods")).map(Quantity::of);

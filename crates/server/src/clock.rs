@@ -5,8 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use lead::Clocks;
-use model::Timestamp;
+use model::{Clocks, Timestamp};
 use tokio::time::Instant;
 
 /// The wall clock.

@@ -8,7 +8,7 @@ use std::{
 
 use lead::{Reply, Session};
 use model::{
-    Labels, NodeName, Timestamp,
+    ClockStep, Labels, NodeName, Timestamp,
     session::{ToAgent, ToServer},
 };
 use node::{
@@ -90,7 +90,7 @@ impl World {
         if agent.is_none_or(|a| a.session != Some(session)) {
             return;
         }
-        self.send_to_server(name, session, ToServer::Heartbeat(self.now));
+        self.send_to_server(name, session, ToServer::Heartbeat(self.clock_of(name)));
         let node = name.clone();
         self.schedule(self.now + HEARTBEAT, Happening::Beat { node, session });
     }
@@ -122,13 +122,14 @@ impl World {
     }
 
     pub(super) fn agent_hears(&mut self, name: &NodeName, session: u64, message: ToAgent) {
+        let clock = self.clock_of(name);
         let (is_cut, takes_old) = (self.is_cut(name), self.planted == Some(Defect::OldSession));
         let Some(node) = self.nodes.get_mut(name) else { return };
         let listens = node.agent.as_ref().is_some_and(|a| a.session == Some(session) || takes_old);
         if is_cut || node.deaf || !listens {
             return;
         }
-        let wants = node.hear(message, self.now);
+        let wants = node.hear(message, clock);
         self.carry(name, wants);
     }
 
@@ -184,12 +185,28 @@ impl World {
         self.start_agent(&NodeName::new(name));
     }
 
+    /// The wall clock of a node.
+    fn clock_of(&self, name: &NodeName) -> Timestamp {
+        Timestamp(self.now.0 + self.nodes.get(name).map_or(0, |node| node.clock_ahead_ms))
+    }
+
+    /// Sets the wall clock of a node ahead, or back by a negative time.
+    pub(super) fn set_clock_of(&mut self, name: &NodeName, by_ms: i64) {
+        let from = self.clock_of(name);
+        let Some(node) = self.nodes.get_mut(name) else { return };
+        node.clock_ahead_ms += by_ms;
+        let to = Timestamp(from.0 + by_ms);
+        let wants = node.apply(Event::ClockSet(ClockStep { from, to }), to);
+        self.carry(name, wants);
+    }
+
     pub(super) fn start_agent(&mut self, name: &NodeName) {
+        let clock = self.clock_of(name);
         let Some(node) = self.nodes.get_mut(name) else { return };
         if node.agent.is_some() || !node.machine.powered {
             return;
         }
-        let wants = node.start_agent(self.now);
+        let wants = node.start_agent(clock);
         let epoch = node.epoch;
         self.carry(name, wants);
         let after = self.latency(5);
@@ -203,7 +220,7 @@ impl World {
     }
 
     pub(super) fn power_off(&mut self, name: &NodeName) {
-        let now = self.now;
+        let now = self.clock_of(name);
         self.kill_agent(name);
         if let Some(node) = self.nodes.get_mut(name) {
             node.machine.power_off(now);
@@ -339,19 +356,19 @@ impl World {
     }
 
     pub(super) fn tick(&mut self, name: &NodeName, epoch: u64) {
-        let now = self.now;
+        let (now, clock) = (self.now, self.clock_of(name));
         let Some(node) = self.nodes.get_mut(name) else { return };
         let Some(agent) = node.agent.as_mut().filter(|a| a.epoch == epoch) else { return };
         if agent.tick_at.is_some_and(|at| at > now) {
             return;
         }
         agent.tick_at = None;
-        let wants = node.apply(Event::Tick, now);
+        let wants = node.apply(Event::Tick, clock);
         self.carry(name, wants);
     }
 
     pub(super) fn exit(&mut self, name: &NodeName, boot: u64, ending: &Ending) {
-        let now = self.now;
+        let now = self.clock_of(name);
         let Some(node) = self.nodes.get_mut(name).filter(|n| n.machine.boot == boot) else {
             return;
         };
@@ -373,7 +390,7 @@ impl World {
 
     /// Makes the runtime stop answering, or answer again.
     pub(super) fn hang(&mut self, name: &NodeName, hangs: bool) {
-        let now = self.now;
+        let now = self.clock_of(name);
         let Some(node) = self.nodes.get_mut(name) else { return };
         node.machine.hangs = hangs && node.machine.powered;
         if hangs && let Some(agent) = &mut node.agent {
@@ -386,7 +403,7 @@ impl World {
     /// Finishes an effect on a machine, and notifies the agent that requested it, if that agent
     /// still runs.
     pub(super) fn deed(&mut self, name: &NodeName, epoch: u64, boot: u64, effect: Effect) {
-        let now = self.now;
+        let now = self.clock_of(name);
         let lost = self.chaos && self.rng.random_ratio(1, 2);
         // Only the start of a container can break what is checked below.
         let starts = matches!(&effect, Effect::Do { step: Some(Step::StartContainer { .. }), .. });
@@ -414,7 +431,7 @@ impl World {
             self.fail(text);
         }
         if let Some(ending) = ending {
-            let (node, at) = (name.clone(), now + ending.after);
+            let (node, at) = (name.clone(), self.now + ending.after);
             self.schedule(at, Happening::Exit { node, boot, ending });
         }
         if let Some(wants) = wants {

@@ -51,8 +51,10 @@ impl Stage {
                 let (node, delay) = (known(world, node)?, span(time)?);
                 world.nodes.entry(node).and_modify(|node| node.delay = delay);
             }
-            ("clock", ["ahead", time]) => world.set_clock(span(time)?, 1),
-            ("clock", ["back", time]) => world.set_clock(span(time)?, -1),
+            ("clock", [direction, time]) => world.set_clock(step_ms(direction, time)?),
+            ("clock", [direction, time, "on", node]) => {
+                world.set_clock_of(&known(world, node)?, step_ms(direction, time)?);
+            }
             ("heal", [node]) => world.heal(&known(world, node)?),
             ("agent", ["stop", node]) => world.kill_agent(&known(world, node)?),
             ("agent", ["start", node]) => world.start_agent(&known(world, node)?),
@@ -144,4 +146,14 @@ fn server_of(world: &World, number: &str) -> Result<usize, String> {
     let place = parse::<usize>(number)?.checked_sub(1);
     let place = place.filter(|place| *place < world.log.servers.len());
     place.ok_or_else(|| format!("there is no server {number}"))
+}
+
+/// The milliseconds of `ahead 1h`; negative for `back 1h`.
+fn step_ms(direction: &str, time: &str) -> Result<i64, String> {
+    let ms = i64::try_from(span(time)?.as_millis()).map_err(|e| e.to_string())?;
+    match direction {
+        "ahead" => Ok(ms),
+        "back" => Ok(-ms),
+        _ => Err("clock ahead|back 1h [on NODE]".to_owned()),
+    }
 }

@@ -82,9 +82,9 @@ impl World {
         }
     }
 
-    /// Sets the wall clocks of the servers ahead (`sign` is 1) or back (-1).
-    pub(super) fn set_clock(&mut self, span: Duration, sign: i64) {
-        self.clock_ahead_ms += sign * i64::try_from(span.as_millis()).unwrap_or_default();
+    /// Sets the wall clocks of the servers ahead, or back by a negative time.
+    pub(super) fn set_clock(&mut self, by_ms: i64) {
+        self.clock_ahead_ms += by_ms;
         // The leader looks at the list of servers that often.
         self.drive_by(self.now + SERVERS_EVERY);
     }

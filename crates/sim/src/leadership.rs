@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use kinds::GitSourceSpec;
 use lead::{
-    Agents, Clocks, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork,
-    Publisher, RevertWork, Reverter, Session,
+    Agents, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork, Publisher,
+    RevertWork, Reverter, Session,
 };
-use model::{NodeName, Timestamp};
+use model::{Clocks, NodeName, Timestamp};
 use plan::{Hearer, delivery::source_policy::guests};
 use state::{MAIN_SOURCE, View};
 

@@ -378,10 +378,11 @@ impl Machine {
             return Outcome::Failure("connection refused".into());
         };
         let image = self.made.get(id).map(|(image, _)| image.as_str()).unwrap_or_default();
+        let warms_up = (since..since + WARM_UP).contains(&now);
         let fails = match kind {
             Kind::Liveness => behaviour.sick.contains(image),
-            Kind::Readiness => behaviour.never_ready.contains(image) || now < since + WARM_UP,
-            Kind::Startup => now < since + WARM_UP,
+            Kind::Readiness => behaviour.never_ready.contains(image) || warms_up,
+            Kind::Startup => warms_up,
         };
         match fails {
             true => Outcome::Failure("HTTP probe failed with statuscode: 503".into()),

@@ -51,6 +51,8 @@ pub(super) struct Node {
     pub(super) cut_from: BTreeSet<usize>,
     /// The time that each message takes in addition.
     pub(super) delay: Duration,
+    /// How far somebody has set the wall clock ahead; negative for back.
+    pub(super) clock_ahead_ms: i64,
     /// The session and the time of the last message that arrives at each end.
     pub(super) last_arrival: BTreeMap<End, (u64, Timestamp)>,
     /// Whether the agent does not repeat its reports (a fault that a test has planted).
@@ -141,6 +143,7 @@ impl Node {
             last_arrival: BTreeMap::new(),
             is_silent: false,
             delay: Duration::ZERO,
+            clock_ahead_ms: 0,
             epoch: 0,
         }
     }
@@ -345,9 +348,10 @@ impl Node {
         self.bring(wants);
     }
 
-    /// The time at which the agent needs the next tick.
+    /// The time at which the agent needs the next tick, by a clock that is right.
     pub(super) fn wake(&self) -> Option<Timestamp> {
-        self.agent.as_ref().and_then(|a| a.pods.wake())
+        let at = self.agent.as_ref()?.pods.wake()?;
+        Some(Timestamp(at.0.saturating_sub(self.clock_ahead_ms)))
     }
 }
 

@@ -303,7 +303,7 @@ impl RandomRun {
         self.faults += 1;
         let (node, server) = (self.draw(self.nodes), 1 + self.draw(self.servers));
         let (choice, few) = (self.draw(1000), 1 + self.draw(5));
-        let (begin, end) = match self.draw(27) {
+        let (begin, end) = match self.draw(29) {
             0 => (format!("kill server {server}"), format!("start server {server}")),
             1 => (format!("fuse {few}"), "start servers".to_owned()),
             2 => (format!("power off n{node}"), format!("power on n{node}")),
@@ -329,6 +329,12 @@ impl RandomRun {
             22 => ("chat down".to_owned(), "chat up".to_owned()),
             23 => ("chat mute".to_owned(), "chat up".to_owned()),
             24 => (format!("delay n{node} {}ms", choice * 2), format!("delay n{node} 0s")),
+            25 | 26 => {
+                let (direction, other) =
+                    [("ahead", "back"), ("back", "ahead")][usize::from(few > 3)];
+                let place = if choice < 500 { format!(" on n{node}") } else { String::new() };
+                (format!("clock {direction} 1h{place}"), format!("clock {other} 1h{place}"))
+            }
             _ => {
                 let commit = u64::from(self.commits).saturating_sub(few).max(1);
                 (format!("try force-push c{commit}"), String::new())

@@ -7,8 +7,8 @@ use std::{
 };
 
 use kinds::{OnFailure, PathDeadline};
-use lead::{Clocks, DriverConfig};
-use model::{NodeName, Timestamp};
+use lead::DriverConfig;
+use model::{Clocks, NodeName, Timestamp};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use render::FileResult;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use fixture::{Cluster, START};
 use k8s_openapi::api::core::v1::Node;
-use model::{NodeName, RequestId, Timestamp};
+use model::{Clocks, NodeName, RequestId, Timestamp};
 use state::Entry;
 
-use crate::{Agents, Clocks, Driver, ServerFacts, entries};
+use crate::{Agents, Driver, ServerFacts, entries};
 
 pub(super) fn clocks(now_seconds: i64, uptime_seconds: u64) -> Clocks {
     let uptime = Duration::from_secs(uptime_seconds);

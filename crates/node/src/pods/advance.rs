@@ -402,6 +402,7 @@ impl Pods {
             let State::Running(since) = container.state else { continue };
             let id = &container.id;
             let stopping = pod.memory.stopping.contains_key(id) || want.wanted == Goal::Gone;
+            let since = pod.memory.engine_time(since, now);
             let key = |kind| (id.clone(), kind);
             let started = !spec.probes.contains_key(&Kind::Startup)
                 || pod.memory.probes.get(&key(Kind::Startup)).and_then(|s| s.result) == Some(true);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use model::{
-    Key, Object, Timestamp,
+    ClockStep, Key, Object, Timestamp,
     session::{ObservedEvent, ObservedPod},
 };
 
@@ -51,6 +51,8 @@ pub enum Event {
     /// A server has received the agent's heartbeat with this time of the agent's clock. An agent
     /// that knows such a time from before its start sends this event first.
     Heard(Timestamp),
+    /// Somebody has set the clock of the machine. Comes before the first event with the new time.
+    ClockSet(ClockStep),
     /// The connection to the container engine was lost.
     Disconnected,
     /// The pod with this uid changed on the machine.

@@ -162,7 +162,9 @@ impl SentState {
             let until = deleted_at(object)?.plus_seconds(CONFIRM_SECONDS_MAX);
             let before = self.held.get(object.key()).and_then(|hold| hold.after);
             let after = before.or_else(|| taken_out_at(view, object));
-            let over = now >= until || after.is_some_and(|after| programmed >= after);
+            // A deletion from the future was made before the clock was set back.
+            let is_future = until > now.plus_seconds(2 * CONFIRM_SECONDS_MAX);
+            let over = now >= until || is_future || after.is_some_and(|after| programmed >= after);
             (!over).then(|| (object.key().clone(), Hold { after, until }))
         };
         deleted.filter(news).filter_map(hold).collect()

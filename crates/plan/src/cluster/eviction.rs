@@ -71,7 +71,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
             }
             continue;
         }
-        match leaves_at(pod, node) {
+        match leaves_at(pod, node, |since, seconds| inputs.after(since, seconds)) {
             Some(at) if at <= inputs.now => {
                 let key = object.key();
                 let message = format!("Marking for deletion Pod {}/{}", key.namespace, key.name);

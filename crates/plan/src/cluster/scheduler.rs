@@ -112,7 +112,7 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
     let mut failed: BTreeMap<&str, (&Pod, Why)> = BTreeMap::new();
     let mut preemption: Option<Preemption<'_>> = None;
     let mut offers = survivors::Offers::of(view, inputs.survivors);
-    let waits = survivors::Waits::of(view, inputs.now);
+    let waits = survivors::Waits::of(view, inputs);
     plan.wake_at = waits.next();
     let mut groups = BTreeSet::new();
     for &(object, pod) in &waiting {

@@ -173,7 +173,7 @@ fn judge(
 ) -> Option<Timestamp> {
     let seconds = status.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds);
     let since = status.timings.admitted_at.map_or(head.at, Timestamp);
-    let deadline = since.plus_seconds(seconds);
+    let deadline = inputs.after(since, seconds);
     let mut health = health_summary(view, &name.source);
     if status.timings.failed_at.is_none() {
         commit_timings::note(view, name, &mut status.timings, inputs.now);
@@ -183,10 +183,11 @@ fn judge(
     // A commit without changes cannot fail: a revert is as good as the commit that it restores.
     let may_fail = !ran && status.changes != CommitChanges::default();
     let again = match may_fail {
-        true => give_up_early(view, &name.source, &mut health, inputs.now),
+        true => give_up_early(view, &name.source, &mut health, inputs),
         false => None,
     };
     let failed = health.waiting.iter().any(|w| w.failed);
+    let away_until = |since| inputs.after(since, AWAY_SECONDS);
     let away: Vec<Timestamp> =
         health.waiting.iter().filter_map(|w| w.away_since).map(away_until).collect();
     let broke = ran && away.iter().any(|at| *at <= inputs.now);
@@ -221,7 +222,7 @@ fn give_up_early(
     view: &View,
     source: &str,
     health: &mut HealthSummary,
-    now: Timestamp,
+    inputs: &Inputs<'_>,
 ) -> Option<Timestamp> {
     let mut again: Option<Timestamp> = None;
     let until = failure::good_until(view, source);
@@ -229,7 +230,7 @@ fn give_up_early(
         health.waiting.iter_mut().filter(|w| !w.failed && failure::is_guilty(view, &w.key, until));
     for waiting in open {
         let Some(object) = view.object(&waiting.key) else { continue };
-        match hopeless::outlook(view, &version(view, object), now) {
+        match hopeless::outlook(view, &version(view, object), inputs) {
             Outlook::Open(at) => again = again.into_iter().chain(at).min(),
             Outlook::Hopeless { reason, text } => {
                 waiting.failed = true;
@@ -259,10 +260,6 @@ fn give_up(
     if let Some(failure) = &status.failure {
         status.message = failure::words(head, failure);
     }
-}
-
-fn away_until(since: Timestamp) -> Timestamp {
-    since.plus_seconds(AWAY_SECONDS)
 }
 
 fn heal(status: &mut CommitStatus, count: usize, now: Timestamp) {

@@ -11,7 +11,7 @@ use model::{Object, Timestamp};
 use state::View;
 
 use super::cause;
-use crate::pods;
+use crate::{Inputs, pods};
 
 /// Restarts after which a container counts as hopeless. The pauses before them are at least 0, 10,
 /// 20 and 40 seconds, so a container that waits for another one has had more than a minute.
@@ -45,7 +45,7 @@ pub(crate) enum Outlook {
 }
 
 /// Checks the pods of one version.
-pub(crate) fn outlook(view: &View, all: &[&Object], now: Timestamp) -> Outlook {
+pub(crate) fn outlook(view: &View, all: &[&Object], inputs: &Inputs<'_>) -> Outlook {
     let pods: Vec<(&Object, &Pod)> = all
         .iter()
         .filter_map(|o| Some((*o, o.view::<Pod>()?)))
@@ -56,7 +56,7 @@ pub(crate) fn outlook(view: &View, all: &[&Object], now: Timestamp) -> Outlook {
     }
     let mut again: Option<Timestamp> = None;
     for (object, pod) in pods {
-        match of_pod(view, object, pod, now) {
+        match of_pod(view, object, pod, inputs) {
             Outlook::Open(at) => again = again.into_iter().chain(at).min(),
             hopeless => return hopeless,
         }
@@ -64,7 +64,7 @@ pub(crate) fn outlook(view: &View, all: &[&Object], now: Timestamp) -> Outlook {
     Outlook::Open(again)
 }
 
-fn of_pod(view: &View, object: &Object, pod: &Pod, now: Timestamp) -> Outlook {
+fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Outlook {
     let Some((reason, _)) = cause::of(pod) else { return Outlook::Open(None) };
     let hopeless = |text: String| Outlook::Hopeless { reason: reason.clone(), text };
     let restarts = containers(pod).filter(|c| !c.ready).map(|c| c.restart_count).max().unwrap_or(0);
@@ -82,11 +82,12 @@ fn of_pod(view: &View, object: &Object, pod: &Pod, now: Timestamp) -> Outlook {
     }
     let scheduled = pods::condition(pod, "PodScheduled").filter(|c| c.status == "True");
     let since = scheduled.and_then(|c| c.last_transition_time.as_ref()).map(Timestamp::from);
-    match since.filter(|_| BLOCKED.contains(&reason.as_str())) {
-        Some(since) if since.plus_seconds(BLOCKED_SECONDS) <= now => {
+    let since = since.filter(|_| BLOCKED.contains(&reason.as_str()));
+    match since.map(|since| inputs.after(since, BLOCKED_SECONDS)) {
+        Some(until) if until <= inputs.now => {
             hopeless(format!("given up after {BLOCKED_SECONDS} seconds"))
         }
-        since => Outlook::Open(since.map(|since| since.plus_seconds(BLOCKED_SECONDS))),
+        until => Outlook::Open(until),
     }
 }
 

@@ -49,7 +49,7 @@ fn judge(status: PodStatus, seconds: i64, pulls: usize) -> String {
     assert!(pulls == 0 || !world.all::<Event>().is_empty());
     world.wait(seconds);
     let object = world.view().object(&key).unwrap();
-    match outlook(world.view(), &[object], world.now) {
+    match outlook(world.view(), &[object], &world.inputs()) {
         Outlook::Open(None) => "open".to_owned(),
         Outlook::Open(Some(at)) => format!("open, again in {} s", at.since(world.now).as_secs()),
         Outlook::Hopeless { reason, text } => format!("{reason}: {text}"),

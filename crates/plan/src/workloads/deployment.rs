@@ -112,7 +112,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if object.is_terminating() || owners::is_closing(view, &key.namespace) {
         return Plan::default();
     }
-    let mut rollout = Rollout::new(view, object, deployment, inputs.now);
+    let mut rollout = Rollout::new(view, object, deployment, inputs);
     let held = rollout.held().filter(|_| !rollout.goes_on(inputs.survivors));
     let progress = match &held {
         Some(_) => Progress::Ignored,
@@ -191,12 +191,17 @@ pub(super) struct Rollout<'a> {
     /// The index of the ReplicaSet with the Deployment's template.
     pub(super) new: Option<usize>,
     pub(super) limits: Limits,
-    pub(super) now: Timestamp,
+    pub(super) inputs: &'a Inputs<'a>,
     batch: Batch,
 }
 
 impl<'a> Rollout<'a> {
-    fn new(view: &'a View, object: &'a Object, deployment: &Deployment, now: Timestamp) -> Self {
+    fn new(
+        view: &'a View,
+        object: &'a Object,
+        deployment: &Deployment,
+        inputs: &'a Inputs<'a>,
+    ) -> Self {
         let mut batch = Batch::default();
         let spec = &deployment.spec;
         let claimed = owners::claim::<ReplicaSet>(view, object, &spec.selector, &mut batch);
@@ -206,7 +211,7 @@ impl<'a> Rollout<'a> {
         let new = sets.iter().position(|s| same_template(&s.typed, &spec.template));
         let status = deployment.status.clone().unwrap_or_default();
         let (limits, deployment) = (limits(spec), deployment.clone());
-        Self { view, object, deployment, status, sets, new, limits, now, batch }
+        Self { view, object, deployment, status, sets, new, limits, inputs, batch }
     }
 
     pub(super) fn desired(&self) -> i32 {

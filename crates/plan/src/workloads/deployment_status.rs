@@ -4,7 +4,7 @@ use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus, ReplicaS
 use model::Timestamp;
 
 use super::deployment::{Progress, Rollout, Set};
-use crate::condition::WAITING;
+use crate::{Inputs, condition::WAITING};
 
 const PROGRESSING: &str = "Progressing";
 const AVAILABLE: &str = "NewReplicaSetAvailable";
@@ -84,7 +84,7 @@ pub(super) fn note_pause(rollout: &mut Rollout<'_>) {
         _ => return,
     };
     let says = progressing("Unknown", reason, message.to_owned());
-    set(&mut rollout.status, says, rollout.now);
+    set(&mut rollout.status, says, rollout.inputs.now);
 }
 
 /// Writes the reason why the rollout waits, or removes it; returns whether the condition changed.
@@ -97,7 +97,7 @@ pub(super) fn note_wait(rollout: &mut Rollout<'_>, why: Option<&str>) -> bool {
     if let Some(why) = why {
         let message = why.to_owned();
         let says = Says { kind: WAITING, status: "True", reason: "Ordered", message };
-        put(&mut rollout.status, says, rollout.now.to_time(), rollout.now);
+        put(&mut rollout.status, says, rollout.inputs.now.to_time(), rollout.inputs.now);
     }
     true
 }
@@ -107,7 +107,7 @@ pub(super) fn note_found(rollout: &mut Rollout<'_>, name: &str) {
     if deadline(rollout).is_some() && get(&rollout.status, PROGRESSING).is_none() {
         let message = format!("Found new replica set {name:?}");
         let says = progressing("True", "FoundNewReplicaSet", message);
-        set(&mut rollout.status, says, rollout.now);
+        set(&mut rollout.status, says, rollout.inputs.now);
     }
 }
 
@@ -116,7 +116,7 @@ pub(super) fn note_created(rollout: &mut Rollout<'_>, name: &str) {
     if deadline(rollout).is_some() {
         let message = format!("Created new replica set {name:?}");
         let says = progressing("True", "NewReplicaSetCreated", message);
-        set(&mut rollout.status, says, rollout.now);
+        set(&mut rollout.status, says, rollout.inputs.now);
     }
 }
 
@@ -142,13 +142,13 @@ pub(super) fn settle(rollout: &mut Rollout<'_>, progress: Progress) -> Option<Ti
     let current = get(&rollout.status, PROGRESSING).filter(|_| !paused)?;
     match current.reason.as_deref() {
         Some(AVAILABLE | TIMED_OUT) => None,
-        _ => expiry(current, deadline(rollout)?),
+        _ => expiry(current, deadline(rollout)?, rollout.inputs),
     }
 }
 
 /// The time at which a condition is too old if no progress updates it.
-fn expiry(condition: &DeploymentCondition, seconds: i64) -> Option<Timestamp> {
-    Some(Timestamp::from(condition.last_update_time.as_ref()?).plus_seconds(seconds))
+fn expiry(condition: &DeploymentCondition, seconds: i64, inputs: &Inputs<'_>) -> Option<Timestamp> {
+    Some(inputs.after(Timestamp::from(condition.last_update_time.as_ref()?), seconds))
 }
 
 /// The status with the counts of the ReplicaSets, and whether enough pods are available.
@@ -182,7 +182,7 @@ fn counted(rollout: &Rollout<'_>) -> DeploymentStatus {
         ),
     };
     let says = Says { kind: "Available", status: answer, reason, message: text.to_owned() };
-    set(&mut status, says, rollout.now);
+    set(&mut status, says, rollout.inputs.now);
     status
 }
 
@@ -207,27 +207,32 @@ fn watch(rollout: &Rollout<'_>, before: &DeploymentStatus, status: &mut Deployme
     };
     if is_complete(rollout, status) {
         let message = format!("{subject} has successfully progressed.");
-        set(status, progressing("True", AVAILABLE, message), rollout.now);
+        set(status, progressing("True", AVAILABLE, message), rollout.inputs.now);
     } else if has_progressed(before, status) {
         let message = format!("{subject} is progressing.");
         let since = current
             .filter(|c| c.status.as_deref() == Some("True"))
             .and_then(|c| c.last_transition_time);
         let says = progressing("True", "ReplicaSetUpdated", message);
-        put(status, says, since.unwrap_or_else(|| rollout.now.to_time()), rollout.now);
-    } else if has_timed_out(current.as_ref(), seconds, rollout.now) {
+        put(
+            status,
+            says,
+            since.unwrap_or_else(|| rollout.inputs.now.to_time()),
+            rollout.inputs.now,
+        );
+    } else if has_timed_out(current.as_ref(), seconds, rollout.inputs) {
         let message = format!("{subject} has timed out progressing.");
-        set(status, progressing("False", TIMED_OUT, message), rollout.now);
+        set(status, progressing("False", TIMED_OUT, message), rollout.inputs.now);
     }
 }
 
-fn has_timed_out(current: Option<&DeploymentCondition>, seconds: i64, now: Timestamp) -> bool {
+fn has_timed_out(current: Option<&DeploymentCondition>, seconds: i64, inputs: &Inputs<'_>) -> bool {
     let Some(current) = current else { return false };
     match current.reason.as_deref() {
         Some(TIMED_OUT) => true,
         // The rollout is complete, so a later failure does not mean that it is stuck.
         Some(AVAILABLE) => false,
-        _ => expiry(current, seconds).is_some_and(|at| at <= now),
+        _ => expiry(current, seconds, inputs).is_some_and(|at| at <= inputs.now),
     }
 }
 
@@ -258,7 +263,7 @@ fn report_failures(rollout: &Rollout<'_>, status: &mut DeploymentStatus) {
             let reason = failure.reason.unwrap_or_default();
             let message = failure.message.unwrap_or_default();
             let says = Says { kind: KIND, status: "True", reason: &reason, message };
-            set(status, says, rollout.now);
+            set(status, says, rollout.inputs.now);
         }
     }
 }

@@ -133,7 +133,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         let expires = spec.ttl_seconds_after_finished.map(|s| at.plus_seconds(i64::from(s)));
         return expire(object, expires, inputs.now);
     }
-    sync::step(view, object, job, spec, inputs.now)
+    sync::step(view, object, job, spec, inputs)
 }
 
 /// Deletes a finished Job at the end of its lifetime.

@@ -18,7 +18,7 @@ use super::{
     untracked,
 };
 use crate::{
-    Plan,
+    Inputs, Plan,
     batch::Batch,
     condition::WAITING,
     order, pods,
@@ -38,14 +38,14 @@ pub(super) fn step(
     object: &Object,
     job: &Job,
     spec: &JobSpec,
-    now: Timestamp,
+    inputs: &Inputs<'_>,
 ) -> Plan {
     let mut batch = Batch::default();
     let selector = spec.selector.clone().unwrap_or_default();
     let claimed = owners::claim::<Pod>(view, object, &selector, &mut batch);
     let members = claimed.into_iter().map(|(o, pod)| Member::new(o, pod, spec)).collect();
     let status = job.status.clone().unwrap_or_default();
-    let sync = Sync { view, object, job, spec, now, members, status, batch, wake_at: None };
+    let sync = Sync { view, object, job, spec, inputs, members, status, batch, wake_at: None };
     sync.run()
 }
 
@@ -114,7 +114,7 @@ struct Sync<'a> {
     object: &'a Object,
     job: &'a Job,
     spec: &'a JobSpec,
-    now: Timestamp,
+    inputs: &'a Inputs<'a>,
     members: Vec<Member<'a>>,
     status: JobStatus,
     batch: Batch,
@@ -161,7 +161,7 @@ impl Sync<'_> {
         }
         let resumed = condition(&self.status, "Suspended").is_some_and(|c| c.status == "True");
         if resumed || self.status.start_time.is_none() {
-            self.status.start_time = Some(self.now.to_time());
+            self.status.start_time = Some(self.inputs.now.to_time());
         }
     }
 
@@ -267,8 +267,8 @@ impl Sync<'_> {
         }
         let since = self.status.start_time.as_ref().map(Timestamp::from)?;
         let seconds = self.spec.active_deadline_seconds.filter(|_| !self.is_suspended())?;
-        let deadline = since.plus_seconds(seconds);
-        if deadline <= self.now {
+        let deadline = self.inputs.after(since, seconds);
+        if deadline <= self.inputs.now {
             let text = "Job was active longer than specified deadline";
             return Some(End::failed("DeadlineExceeded", text));
         }
@@ -360,7 +360,7 @@ impl Sync<'_> {
         let nowhere = BTreeMap::new();
         let mut active: Vec<(usize, &Member<'_>)> =
             self.members.iter().enumerate().filter(|(_, m)| m.fate == Fate::Active).collect();
-        active.sort_by_cached_key(|(_, m)| rank(m.object, &m.pod, &nowhere, self.now));
+        active.sort_by_cached_key(|(_, m)| rank(m.object, &m.pod, &nowhere, self.inputs.now));
         let mut surplus = Vec::new();
         if is_indexed(self.spec) {
             // Of two pods with the same index, the later one by `rank` stays.
@@ -406,7 +406,7 @@ impl Sync<'_> {
         let own = || self.members.iter().filter(|m| of(m));
         let failed: Vec<Timestamp> = own().filter(|m| m.has_failed()).map(at).collect();
         let succeeded = own().filter(|m| m.fate == Fate::Succeeded).map(at).max();
-        end::next_try(&failed, succeeded).filter(|at| *at > self.now)
+        end::next_try(&failed, succeeded).filter(|at| *at > self.inputs.now)
     }
 
     /// The first indexes without a pod that may get one now.
@@ -465,7 +465,7 @@ impl Sync<'_> {
     /// Writes the reason why pods are refused, or removes it.
     fn note_refusal(&mut self, made: &CreationResult) {
         let Some(refused) = &made.refused else { return self.unsay(REFUSED) };
-        self.wake(self.now.plus_seconds(REFUSED_SECONDS));
+        self.wake(self.inputs.now.plus_seconds(REFUSED_SECONDS));
         let before = condition(&self.status, REFUSED).and_then(|c| c.message.as_deref());
         // A message that differs only in the pod's name is not a change, since each refused pod has
         // another name.
@@ -540,7 +540,7 @@ impl Sync<'_> {
 
     fn tell_end(&mut self, end: &End) {
         if end.succeeded {
-            self.status.completion_time = Some(self.now.to_time());
+            self.status.completion_time = Some(self.inputs.now.to_time());
             self.batch.event(self.object, NAME, "Completed", "Job completed".to_owned());
         } else {
             self.batch.warning(self.object, NAME, &end.reason, end.message.clone());
@@ -561,8 +561,8 @@ impl Sync<'_> {
             status: status.to_owned(),
             reason: Some(reason.to_owned()),
             message: Some(message.to_owned()),
-            last_probe_time: Some(self.now.to_time()),
-            last_transition_time: Some(self.now.to_time()),
+            last_probe_time: Some(self.inputs.now.to_time()),
+            last_transition_time: Some(self.inputs.now.to_time()),
         });
     }
 }
