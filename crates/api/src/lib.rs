@@ -90,9 +90,10 @@ pub use freeze::{FreezeReport, FreezeRequest};
 pub use gate::{REQUEST_SECONDS_MAX, REQUESTS_MAX, STREAMS_MAX};
 pub use health::Check;
 pub use metrics::{encode, encode_only, metrics_page, metrics_router};
+pub use model::CommitFailure;
 pub use policy::join_token::is_same;
 pub use request::{RequestInfo, ResourceInfo};
-pub use resources::{CommitFailure, Draft, NO_KEY, WriteRequest, Writes};
+pub use resources::{Draft, NO_KEY, WriteRequest, Writes};
 pub use streams::connect_to_service;
 pub use top::usage;
 

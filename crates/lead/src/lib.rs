@@ -20,6 +20,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 mod units;
+mod write;
 
 pub use admit::{Admission, AdmissionWork, Verdict, problems_of};
 pub use agents::Agents;
@@ -31,3 +32,4 @@ pub use publish::{PublishWork, Publisher, StatusCommit, StatusScope, status_comm
 pub use revert::{RevertWork, Reverter};
 pub use session::{Reply, Session, SessionWork, greeting, replaced_pods, reply, welcome};
 pub use units::{DueUnit, UnitFiles, UnitsRound, UnitsWork, concerns};
+pub use write::{PushEnd, WriteWork, Writer};

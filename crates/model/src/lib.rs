@@ -55,6 +55,7 @@
 
 mod cidr;
 mod clock;
+mod commit_failure;
 mod decoding;
 mod hash;
 mod ids;
@@ -74,6 +75,7 @@ mod volume;
 
 pub use cidr::{Address, Cidr, CidrError};
 pub use clock::{ClockStep, ClockSteps, Clocks};
+pub use commit_failure::CommitFailure;
 pub use decoding::{explain, reworded};
 pub use hash::{fnv1a, fnv1a_from, name_suffix};
 pub use ids::{CommitId, CommitName, MAIN_SOURCE, RequestId, Revision};

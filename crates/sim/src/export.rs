@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kinds::RevertState;
 use lead::{PublishWork, RevertWork};
-use model::{CommitId, Timestamp};
+use model::Timestamp;
 use plan::delivery::failure;
-use state::{Command, MAIN_SOURCE, View};
+use state::{Command, View};
 
 use super::{
     defect::Defect, happening::Happening, leadership::Push, repository::LOST, world::World,
@@ -165,12 +165,6 @@ impl World {
             return Err("died after the push".to_owned());
         }
         Ok(())
-    }
-
-    /// Admits a write through the API, whose commit was pushed a moment ago.
-    pub(super) fn admit_write(&mut self, commit: &CommitId) -> Result<(), String> {
-        self.crash_between()?;
-        self.consider(MAIN_SOURCE, &self.source(), commit).map_err(|(_, why)| why)
     }
 
     /// Whether all changes of State have been exported.

@@ -52,16 +52,4 @@ impl Stage {
         }
         Ok(())
     }
-
-    /// Commits the files as a write through the API does: the leader pushes them, and admits them
-    /// at once.
-    fn write_commit(&mut self, name: &str) {
-        let tree = self.tree.clone();
-        let id = self.commit_tree(name, tree, &format!("{name}\n"));
-        let answer = match self.world.admit_write(&id) {
-            Ok(()) => format!("{name} is done"),
-            Err(why) => format!("{name} is not known to be done: {why}"),
-        };
-        self.world.story.tell(self.world.now, "write", &answer);
-    }
 }

@@ -43,6 +43,7 @@ mod time;
 mod unit_source;
 mod verbs;
 mod world;
+mod write;
 
 pub use coverage::Coverage;
 pub use defect::Defect;

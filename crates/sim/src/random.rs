@@ -257,6 +257,11 @@ impl RandomRun {
         }
         let approval = self.one_of(&["", " | Prune-Approved: yes"]);
         self.perform(format!("commit {name} change{approval}"));
+        if self.draw(4) == 0 {
+            // Somebody writes with kubectl before the leader has seen the push.
+            self.perform(format!("config notes level={}", self.commits));
+            self.perform(format!("write w{}", self.commits));
+        }
     }
 
     fn edit(&mut self) {

@@ -40,6 +40,18 @@ pub(super) fn manifests(tree: &Tree, folder: &str) -> Tree {
     files
 }
 
+/// A tree with the changes that lead from `before` to `after`.
+pub(super) fn changed(mut tree: Tree, before: &Tree, after: &Tree) -> Tree {
+    let paths = before.keys().chain(after.keys());
+    for path in paths.filter(|path| before.get(*path) != after.get(*path)) {
+        match after.get(path) {
+            Some(bytes) => tree.insert(path.clone(), bytes.clone()),
+            None => tree.remove(path),
+        };
+    }
+    tree
+}
+
 /// One commit of the desired branch.
 #[derive(Clone, Debug)]
 pub(super) struct StoredCommit {
@@ -63,7 +75,7 @@ pub(super) const UNREACHABLE: &str = "could not connect to git.example.org";
 pub(super) const LOST: &str = "mainstay/status has lost commits";
 
 /// The error for a push to a protected branch.
-const PROTECTED: &str = "main is protected";
+pub(super) const PROTECTED: &str = "main is protected";
 
 /// The remote.
 #[derive(Clone, Debug, Default)]
@@ -112,7 +124,7 @@ impl Repository {
     }
 
     /// The result of a push, if the answer arrives.
-    fn answer<T>(&self, result: T) -> Result<T, &'static str> {
+    pub(super) fn answer<T>(&self, result: T) -> Result<T, &'static str> {
         if self.is_mute { Err(UNREACHABLE) } else { Ok(result) }
     }
 
@@ -152,25 +164,20 @@ impl Repository {
 
     /// The files at the tip.
     pub(super) fn tip_tree(&self) -> Tree {
-        let tip = self.tip.as_ref().and_then(|tip| self.commits.get(tip));
-        tip.map(|c| c.tree.clone()).unwrap_or_default()
+        self.tree_of(self.tip.as_ref())
+    }
+
+    /// The files of a commit; none without a commit.
+    pub(super) fn tree_of(&self, id: Option<&CommitId>) -> Tree {
+        id.and_then(|id| self.get(id)).map(|commit| commit.tree.clone()).unwrap_or_default()
     }
 
     /// The tree of the tip without the changes of `bad`, as `git revert` computes it; `None` when
     /// the commit does not exist.
     pub(super) fn reverted(&self, bad: &CommitId) -> Option<Tree> {
         let stored = self.commits.get(bad)?;
-        let before = stored.parent.as_ref().and_then(|p| self.commits.get(p));
-        let before = before.map(|c| c.tree.clone()).unwrap_or_default();
-        let mut tree = self.tip_tree();
-        let paths: BTreeSet<&String> = before.keys().chain(stored.tree.keys()).collect();
-        for path in paths.into_iter().filter(|p| before.get(*p) != stored.tree.get(*p)) {
-            match before.get(path) {
-                Some(bytes) => tree.insert(path.clone(), bytes.clone()),
-                None => tree.remove(path),
-            };
-        }
-        Some(tree)
+        let before = self.tree_of(stored.parent.as_ref());
+        Some(changed(self.tip_tree(), &stored.tree, &before))
     }
 
     /// The data that Git has about a commit.
@@ -231,10 +238,9 @@ impl Repository {
         let message = revert.message(taken);
         let on = if self.is_protected { Some(revert.bad.id.clone()) } else { self.tip.clone() };
         // The revert changes the folder of its source alone.
-        let tree_of = |id: &CommitId| self.get(id).map(|c| c.tree.clone()).unwrap_or_default();
-        let mut tree = on.as_ref().map(tree_of).unwrap_or_default();
+        let mut tree = self.tree_of(on.as_ref());
         tree.retain(|path, _| !is_below(path, &revert.path));
-        tree.extend(below(&tree_of(&revert.good), &revert.path));
+        tree.extend(below(&self.tree_of(Some(&revert.good)), &revert.path));
         if self.is_protected
             && let Some(there) = self.proposed.get(&revert.branch())
         {

@@ -24,7 +24,7 @@ pub(super) struct Stage {
     pub(super) tree: Tree,
     deployments: BTreeMap<String, Words>,
     /// The commit from which the files come, until a person edits them.
-    pulled: Option<CommitId>,
+    pub(super) pulled: Option<CommitId>,
     /// The folder of new files, with `/` at its end; empty for the top of the repository.
     pub(super) folder: String,
 }

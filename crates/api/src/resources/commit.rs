@@ -9,7 +9,7 @@
 use axum::http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::KindInfo;
-use model::{CommitId, Key, Object, Problem, Seal};
+use model::{CommitFailure, CommitId, Key, Object, Seal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{Command, Expect, Op, Origin, Part, View};
@@ -63,29 +63,6 @@ pub struct Draft {
     pub file: String,
     /// The difference, as `git diff` shows it.
     pub patch: String,
-}
-
-/// The reason why a write did not become a commit. The repository is unchanged then.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum CommitFailure {
-    /// Another commit changed the same fields to other values.
-    Conflict {
-        /// The fields that both changed.
-        fields: Vec<String>,
-        /// The author and the id of the other commit.
-        other: String,
-    },
-    /// The object is no longer in Git.
-    Gone,
-    /// The object is in Git already.
-    Exists,
-    /// The changed files would not be valid, or would not yield the wanted object.
-    Refused(Vec<Problem>),
-    /// The remote refuses the pushes of the cluster.
-    Forbidden(String),
-    /// The remote or the leader does not answer.
-    Unavailable(String),
 }
 
 /// Refuses a new Secret when the cluster has no key to seal it: every reader of the repository

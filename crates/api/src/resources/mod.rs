@@ -69,7 +69,7 @@ use serde_json::Value;
 use smol_str::SmolStr;
 use state::View;
 
-pub use commit::{CommitFailure, Draft, NO_KEY, WriteRequest};
+pub use commit::{Draft, NO_KEY, WriteRequest};
 pub(crate) use options::Query;
 pub(crate) use watch::Lines;
 pub use write_path::Writes;

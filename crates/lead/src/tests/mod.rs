@@ -7,7 +7,7 @@ mod session;
 use std::time::Duration;
 
 use fixture::{Cluster, FIRST, SECOND, START, key};
-use model::{CommitId, CommitName, Timestamp};
+use model::{CommitFailure, CommitId, CommitName, Timestamp};
 use serde_json::json;
 use state::{Command, Op, OutboxItem};
 
@@ -202,4 +202,25 @@ fn a_lost_object_is_restored_and_again_after_ten_seconds() {
     assert_eq!(keeper.next(view, at(0)), lost);
     assert_eq!((keeper.next(view, at(9)), keeper.wake_at(view, at(9))), (None, Some(at(10))));
     assert_eq!(keeper.next(view, at(10)), lost);
+}
+
+#[test]
+fn a_write_gives_up_on_a_branch_that_keeps_moving() {
+    let cluster = Cluster::web();
+    let (mut writer, mut pushes) = (Writer::new(Some(first()), false), 0);
+    let failure = loop {
+        match writer.next(cluster.state.view()) {
+            Ok(WriteWork::Look) => writer.looked(Some(first())),
+            Ok(work) => {
+                assert_eq!(work, WriteWork::Push(Some(first())));
+                pushes += 1;
+                writer.pushed(PushEnd::Moved);
+            }
+            Err(failure) => break failure,
+        }
+    };
+    assert_eq!(
+        (pushes, failure),
+        (10, CommitFailure::not_now("the branch keeps moving: try again"))
+    );
 }

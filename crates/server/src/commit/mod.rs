@@ -1,10 +1,7 @@
 //! Turns API writes into commits: the leader makes one commit after the other.
 //!
-//! The write edits the file of the running commit, and the push only succeeds on top of that
-//! commit. When the branch has moved, the leader first admits the new commits and then makes the
-//! same write on them, so changes of other authors are kept
-//! (docs/adr/0021-writes-become-commits.md). While a commit is under way, further writes of one
-//! author gather for the next commit.
+//! [`lead::Writer`] decides each step. While a commit is under way, further writes of one author
+//! gather for the next commit.
 
 mod gather;
 mod queue;
@@ -18,14 +15,14 @@ use std::{
 
 use api::{CommitFailure, Draft, WriteRequest};
 use git::Mirror;
-use kinds::{Commit, CommitState, Freeze};
-use model::{CommitId, Problem};
-use plan::delivery::freeze;
+use kinds::Freeze;
+use lead::{PushEnd, WriteWork, Writer};
+use model::CommitId;
 use render::Layout;
 use state::{MAIN_SOURCE, View};
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 
 use self::{
@@ -37,13 +34,9 @@ use super::{
     import::{Importer, bases_of},
     rendered_commit::RenderedCommit,
 };
-use crate::{commit::queue::not_now, import_error::Error};
+use crate::import_error::Error;
 
 pub(super) use queue::Queue;
-
-/// Most attempts of a write whose branch has moved: each new attempt means that another push came
-/// between the fetch and the push of mainstay.
-const TRIES_MAX: usize = 10;
 
 /// Seconds that a write waits for earlier writes: half of the time that a request may take, so that
 /// the client still gets the reason.
@@ -58,25 +51,12 @@ const SHOWN_SECONDS_MAX: u64 = 10;
 /// The id that Git uses in place of a missing commit.
 const NO_COMMIT: &str = "0000000000000000000000000000000000000000";
 
-/// The error while there is no running commit to change.
-const NOTHING_YET: &str = "nothing was admitted from Git yet";
-
 /// The error of a write whose commit was interrupted.
 const BROKEN_OFF: &str =
     "the write was interrupted and may have been committed: read the object before you retry";
 
-/// The outcome of a push.
-enum Push {
-    /// The commit is on the branch.
-    Done(CommitId),
-    /// The files already have the changes.
-    Nothing,
-    /// The branch has another tip.
-    Moved,
-}
-
 /// The outcome of each write, and of the push of the commit.
-type PushOutcome = (Vec<WriteOutcome>, Result<Push, CommitFailure>);
+type PushOutcome = (Vec<WriteOutcome>, Result<PushEnd, CommitFailure>);
 
 impl Importer {
     /// Makes a commit of a write, and admits the commit. Leader only.
@@ -89,13 +69,13 @@ impl Importer {
         let wait = Duration::from_secs(WAIT_SECONDS_MAX);
         tokio::select! {
             biased;
-            answer = &mut answered => answer.unwrap_or_else(|_| Err(not_now(BROKEN_OFF))),
+            answer = &mut answered => answer.unwrap_or_else(|_| Err(CommitFailure::not_now(BROKEN_OFF))),
             turn = timeout(wait, self.turn.lock()) => match turn {
                 Ok(_turn) => self.work_off(&mut answered).await,
                 Err(_) if self.writes.leave(number) => {
-                    Err(not_now("those before it, or the remote, took too long"))
+                    Err(CommitFailure::not_now("those before it, or the remote, took too long"))
                 }
-                Err(_) => answered.await.unwrap_or_else(|_| Err(not_now(BROKEN_OFF))),
+                Err(_) => answered.await.unwrap_or_else(|_| Err(CommitFailure::not_now(BROKEN_OFF))),
             }
         }
     }
@@ -106,12 +86,12 @@ impl Importer {
         loop {
             match answered.try_recv() {
                 Ok(answer) => return answer,
-                Err(TryRecvError::Closed) => return Err(not_now(BROKEN_OFF)),
+                Err(TryRecvError::Closed) => return Err(CommitFailure::not_now(BROKEN_OFF)),
                 Err(TryRecvError::Empty) => {}
             }
             let batch = self.writes.take();
             if batch.is_empty() {
-                return Err(not_now(BROKEN_OFF));
+                return Err(CommitFailure::not_now(BROKEN_OFF));
             }
             let requests = batch.iter().map(|waiting| waiting.request.clone()).collect();
             let answers = self.make(requests).await;
@@ -128,57 +108,65 @@ impl Importer {
 
     /// Makes one commit of several writes; `None` for a write that must wait for the next commit.
     async fn make(&self, requests: Arc<[WriteRequest]>) -> Vec<Option<Answer>> {
-        let count = requests.len();
-        let made = self.try_make(requests).await;
-        made.unwrap_or_else(|why| vec![Some(Err(why)); count])
+        let mut outcomes = requests.iter().map(|_| WriteOutcome::Made).collect();
+        let result = self.write(requests, &mut outcomes).await;
+        let answer = |outcome| match outcome {
+            WriteOutcome::Made => Some(result.clone()),
+            WriteOutcome::Refused(why) => Some(Err(why)),
+            WriteOutcome::Later => None,
+        };
+        outcomes.into_iter().map(answer).collect()
     }
 
-    async fn try_make(
+    /// Does the work for one commit. `outcomes` gets which writes the commit has.
+    async fn write(
         &self,
         requests: Arc<[WriteRequest]>,
-    ) -> Result<Vec<Option<Answer>>, CommitFailure> {
-        for tried in 0..TRIES_MAX {
-            let mut begins = false;
-            if tried > 0 || self.store.view().head().is_none() {
-                begins = self.look_or_begin().await?;
+        outcomes: &mut Vec<WriteOutcome>,
+    ) -> Answer {
+        let mut writer = self.writer(&requests).await?;
+        let (mut views, mut shown_by) = (self.store.views(), Instant::now());
+        loop {
+            let view = views.borrow_and_update().clone();
+            match writer.next(&view)? {
+                WriteWork::Look => writer.looked(self.look_or_begin().await?),
+                WriteWork::Push(base) => {
+                    let (each, end) = self.push(view, base, requests.clone()).await?;
+                    if end != Ok(PushEnd::Moved) {
+                        *outcomes = each;
+                    }
+                    writer.pushed(end?);
+                }
+                WriteWork::Admit(commit) => {
+                    self.consider(&commit).await.map_err(unavailable)?;
+                    shown_by = Instant::now() + Duration::from_secs(SHOWN_SECONDS_MAX);
+                }
+                WriteWork::Wait(late) => {
+                    let changed = timeout_at(shown_by, views.changed()).await;
+                    changed.ok().and_then(Result::ok).ok_or(late)?;
+                }
+                WriteWork::Answer(commit) => return Ok(commit),
             }
-            let view = self.store.view();
-            let base = match begins {
-                true => None,
-                false => Some(self.base(&view, &requests).await?),
-            };
-            if let Some(base) = base.as_ref().filter(|_| tried > 0) {
-                self.is_admitted(&view, base).await?;
-            }
-            let (outcomes, push) = self.push(view, base.clone(), requests.clone()).await?;
-            let result = match push {
-                Ok(Push::Moved) => continue,
-                Ok(Push::Nothing) => base.ok_or_else(|| not_now(NOTHING_YET)),
-                Ok(Push::Done(commit)) => self.admit(commit).await,
-                Err(why) => Err(why),
-            };
-            let answer = |outcome| match outcome {
-                WriteOutcome::Made => Some(result.clone()),
-                WriteOutcome::Refused(why) => Some(Err(why)),
-                WriteOutcome::Later => None,
-            };
-            return Ok(outcomes.into_iter().map(answer).collect());
         }
-        Err(not_now("the branch keeps moving: try again"))
     }
 
-    /// Fetches from the remote. Returns true when the branch does not exist yet: no commit of it
-    /// ever ran, and the repository has no branches.
-    async fn look_or_begin(&self) -> Result<bool, CommitFailure> {
+    async fn writer(&self, requests: &[WriteRequest]) -> Result<Writer, CommitFailure> {
+        let changes_freeze = requests.iter().any(|request| request.key.is::<Freeze>());
+        Ok(Writer::new(self.tip().await?, changes_freeze))
+    }
+
+    /// Fetches from the remote, and returns the tip. `None` when the branch does not exist yet: no
+    /// commit of it ever ran, and the repository has no branches.
+    async fn look_or_begin(&self) -> Result<Option<CommitId>, CommitFailure> {
         match self.look().await {
-            Ok(_) => Ok(false),
+            Ok(_) => self.tip().await,
             Err(Error::Git(missing @ git::Error::Missing { .. }))
                 if self.store.view().head().is_none() =>
             {
                 let (mirror, within) = (self.mirror.clone(), Duration::from_secs(PUSH_SECONDS_MAX));
                 let unborn = tokio::task::spawn_blocking(move || mirror.is_unborn(within)).await;
-                match unborn.map_err(|e| not_now(&e.to_string()))? {
-                    Ok(true) => Ok(true),
+                match unborn.map_err(CommitFailure::not_now)? {
+                    Ok(true) => Ok(None),
                     Ok(false) => Err(of_git(&missing)),
                     Err(error) => Err(of_git(&error)),
                 }
@@ -191,7 +179,7 @@ impl Importer {
     pub(super) async fn draft(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         self.may_write()?;
         let view = self.store.view();
-        let base = self.base(&view, std::slice::from_ref(&request)).await?;
+        let base = self.writer(std::slice::from_ref(&request)).await?.base(&view)?;
         let drafted = move |ground: &Ground<'_>, _: &Mirror| {
             let gathered = gather(ground, &[request]);
             if let Some(WriteOutcome::Refused(why)) = gathered.outcomes.into_iter().next() {
@@ -228,61 +216,10 @@ impl Importer {
         }
     }
 
-    /// The commit that writes are based on: the running commit. While a freeze holds the newest
-    /// commit, a write to a Freeze is based on the newest commit instead.
-    async fn base(
-        &self,
-        view: &View,
-        requests: &[WriteRequest],
-    ) -> Result<CommitId, CommitFailure> {
-        let head = view.head().map(|head| head.commit.clone());
-        let head = head.ok_or_else(|| not_now(NOTHING_YET))?;
-        if !requests.iter().any(|request| request.key.is::<Freeze>()) {
-            return Ok(head);
-        }
-        Ok(self.tip().await?.filter(|tip| is_held(view, tip)).unwrap_or(head))
-    }
-
     async fn tip(&self) -> Result<Option<CommitId>, CommitFailure> {
         let mirror = self.mirror.clone();
         let tip = tokio::task::spawn_blocking(move || mirror.tip()).await;
-        tip.map_err(|e| not_now(&e.to_string()))?.map_err(|e| of_git(&e))
-    }
-
-    /// Refuses a write while the tip of the branch is refused or held: a commit on top of it would
-    /// be refused or held too.
-    async fn is_admitted(&self, view: &View, base: &CommitId) -> Result<(), CommitFailure> {
-        let Some(tip) = self.tip().await?.filter(|tip| tip != base) else { return Ok(()) };
-        let known = view.get::<Commit>("", tip.as_str());
-        if let Some(hold) =
-            known.and_then(|c| c.status.hold.as_ref()).filter(|_| is_held(view, &tip))
-        {
-            let why = format!("commit {} is the newest, and {}", tip.short(), freeze::words(hold));
-            return Err(CommitFailure::Forbidden(why));
-        }
-        let mut problems = known.map(|c| c.status.problems.clone()).unwrap_or_default();
-        let message =
-            format!("commit {} is the newest and does not run: mend that first", tip.short());
-        problems.insert(0, Problem { message, ..Problem::default() });
-        Err(CommitFailure::Refused(problems))
-    }
-
-    async fn admit(&self, commit: CommitId) -> Result<CommitId, CommitFailure> {
-        self.consider(&commit).await.map_err(unavailable)?;
-        let is_head = |view: &View| {
-            view.head().is_some_and(|head| head.commit == commit) || is_held(view, &commit)
-        };
-        let view = self.store.view();
-        let refused = view.get::<Commit>("", commit.as_str()).filter(|_| !is_head(&view));
-        if let Some(refused) = refused.filter(|c| !c.status.problems.is_empty()) {
-            return Err(CommitFailure::Refused(refused.status.problems.clone()));
-        }
-        let mut views = self.store.views();
-        let limit = Duration::from_secs(SHOWN_SECONDS_MAX);
-        match timeout(limit, views.wait_for(is_head)).await {
-            Ok(Ok(_)) => Ok(commit.clone()),
-            _ => Err(not_now(&format!("commit {} is pushed and not admitted yet", commit.short()))),
-        }
+        tip.map_err(CommitFailure::not_now)?.map_err(|e| of_git(&e))
     }
 
     /// Edits the files, checks them and pushes the commit.
@@ -296,22 +233,22 @@ impl Importer {
             let CommitDraft { outcomes, changes, message } = gather(ground, &requests);
             let Some(first) = requests.first().filter(|_| outcomes.contains(&WriteOutcome::Made))
             else {
-                return Ok((outcomes, Ok(Push::Nothing)));
+                return Ok((outcomes, Ok(PushEnd::Nothing)));
             };
             let (within, base) = (Duration::from_secs(PUSH_SECONDS_MAX), ground.known.commit());
             let (author, us) = (words::author(&first.author, clock::now()), export::us());
             if ground.begins {
                 let push = match mirror.begin(&changes, &message, (&author, &us), within) {
-                    Ok((commit, true)) => Ok(Push::Done(commit)),
-                    Ok((_, false)) => Ok(Push::Moved),
+                    Ok((commit, true)) => Ok(PushEnd::Done(commit)),
+                    Ok((_, false)) => Ok(PushEnd::Moved),
                     Err(error) => Err(of_git(&error)),
                 };
                 return Ok((outcomes, push));
             }
             let push = match mirror.change(base, &changes, &message, &author, &us, within) {
-                Ok(pushed) if pushed.attempts == 0 => Ok(Push::Nothing),
-                Ok(pushed) => Ok(Push::Done(pushed.commit)),
-                Err(git::Error::Moved { .. }) => Ok(Push::Moved),
+                Ok(pushed) if pushed.attempts == 0 => Ok(PushEnd::Nothing),
+                Ok(pushed) => Ok(PushEnd::Done(pushed.commit)),
+                Err(git::Error::Moved { .. }) => Ok(PushEnd::Moved),
                 Err(error) => Err(of_git(&error)),
             };
             Ok((outcomes, push))
@@ -330,7 +267,7 @@ impl Importer {
         let keyring = self.keyring.clone();
         let work = move || {
             let before = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            let none = || CommitId::parse(NO_COMMIT).ok_or_else(|| not_now(NOTHING_YET));
+            let none = || CommitId::parse(NO_COMMIT).expect("forty digits are an id");
             let known = match &base {
                 Some(base) => {
                     let with = (&*keyring, bases_of(&mirror, &view, MAIN_SOURCE));
@@ -338,7 +275,7 @@ impl Importer {
                     RenderedCommit::read_from(&open, base, &spec.path, before, with)
                         .map_err(unavailable)?
                 }
-                None => RenderedCommit::nothing(&none()?),
+                None => RenderedCommit::nothing(&none()),
             };
             let reader = mirror.reader().map_err(|e| of_git(&e))?;
             let now = clock::now();
@@ -347,19 +284,14 @@ impl Importer {
             let ground = Ground { reader, known, view, spec, keyring, now, begins };
             work(&ground, &mirror)
         };
-        tokio::task::spawn_blocking(work).await.map_err(|e| not_now(&e.to_string()))?
+        tokio::task::spawn_blocking(work).await.map_err(CommitFailure::not_now)?
     }
-}
-
-fn is_held(view: &View, commit: &CommitId) -> bool {
-    let known = view.get::<Commit>("", commit.as_str());
-    known.is_some_and(|known| known.status.state == CommitState::Held)
 }
 
 fn unavailable(error: Error) -> CommitFailure {
     match &error {
         Error::Git(error) => of_git(error),
-        other => not_now(&other.to_string()),
+        other => CommitFailure::not_now(other),
     }
 }
 
@@ -369,7 +301,7 @@ fn of_git(error: &git::Error) -> CommitFailure {
         git::Error::Rejected { .. } | git::Error::Denied { .. } | git::Error::Reference { .. } => {
             CommitFailure::Forbidden(error.to_string())
         }
-        other => not_now(&other.to_string()),
+        other => CommitFailure::not_now(other),
     }
 }
 

@@ -53,7 +53,7 @@ impl Queue {
     ) -> Result<(u64, oneshot::Receiver<Answer>), CommitFailure> {
         let mut inner = self.lock();
         if inner.waiting.len() >= WAITING_MAX {
-            return Err(not_now("too many writes wait"));
+            return Err(CommitFailure::not_now("too many writes wait"));
         }
         let (answer, answered) = oneshot::channel();
         let number = inner.next;
@@ -103,10 +103,6 @@ impl Queue {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-pub(super) fn not_now(why: &str) -> CommitFailure {
-    CommitFailure::Unavailable(why.to_owned())
 }
 
 #[cfg(test)]
