@@ -187,7 +187,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     output::write(format!("{text}\n").as_bytes())?;
     tokio::select! {
         () = terminated.cancelled_owned() => {}
-        () = renewal::keep(dir, &config.servers, &agent) => {}
+        () = renewal::keep(dir, &agent) => {}
     }
     if !config.shutdown.is_empty() && machine::shuts_down().await {
         let group = |group: &ShutdownGroup| PriorityGroup {

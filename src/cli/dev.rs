@@ -268,7 +268,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
     // Its agent has made the node by now.
     let facts = machine::facts(SocketAddr::new(address, server.api.port()))?;
     server.show(machine::of_server(&facts), server_pages::pages(&facts));
-    let (renewals, servers) = (server.renewals(), [api.to_string()]);
+    let renewals = server.renewals();
     kubeconfig::write_admin(dir, &endpoints.api).map_err(|e| anyhow::anyhow!("{e}"))?;
     let text = serde_json::to_string(&endpoints)?;
     write_private(&dir.join("endpoints.json"), text.as_bytes())?;
@@ -279,7 +279,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
         () = terminated.cancelled_owned() => None,
         why = server.failed() => Some(why),
         () = kubeconfig::keep_admin(dir, &endpoints.api, renewals) => None,
-        () = renewal::keep(dir, &servers, &agent) => None,
+        () = renewal::keep(dir, &agent) => None,
     };
     tracing::info!(event = "stopping");
     agent.stop().await;

@@ -19,15 +19,15 @@ const RETRY_SECONDS: u64 = 600;
 /// Time until a new certificate is checked: a server that lags behind signs with a replaced CA.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Renews the certificate of the agent in `dir` at one of `servers` whenever it is due or a
+/// Renews the certificate of the agent in `dir` at one of its servers whenever it is due or a
 /// replaced CA has signed it; never returns.
-pub(super) async fn keep(dir: &Path, servers: &[String], agent: &Agent) {
+pub(super) async fn keep(dir: &Path, agent: &Agent) {
     let (keys, mut roots) = (KeyFiles::new(dir.join(PKI)), agent.roots());
     loop {
         let wanted = roots.borrow_and_update().clone();
         let pause = match accept(&keys, &wanted, agent).and_then(|()| due_in(&keys, &wanted)) {
             Ok(due) if !due.is_zero() => due.min(Duration::from_secs(LOOK_SECONDS_MAX)),
-            Ok(_) => match renew(&keys, servers, agent).await {
+            Ok(_) => match renew(&keys, agent).await {
                 Ok(()) => AGAIN,
                 Err(error) => late(&keys, &error),
             },
@@ -74,14 +74,14 @@ fn due_in(keys: &KeyFiles, roots: &str) -> Result<Duration, Error> {
     Ok(Validity::of(&certificate).map_err(ours)?.renew_at().since(machine::now()))
 }
 
-async fn renew(keys: &KeyFiles, servers: &[String], agent: &Agent) -> Result<(), Error> {
+async fn renew(keys: &KeyFiles, agent: &Agent) -> Result<(), Error> {
     let ours = |e: trust::Error| Error::ours(e.to_string());
     let (ca, old) = (keys.ca_certificate().map_err(ours)?, keys.issued("node").map_err(ours)?);
     let tls = trust::client(&ca, &old, b"http/1.1").map_err(ours)?;
     let request = Request::new().map_err(ours)?;
     let body = RenewRequest { csr: request.csr.clone(), names: Vec::new() };
     let mut last = Error::yours("agent.yaml names no server");
-    for address in servers {
+    for address in agent.servers() {
         let server = JoinClient { address: address.clone(), tls: tls.clone() };
         match server.post::<JoinAnswer>("/mainstay/v1/renew", &body).await {
             Ok(answer) => {

@@ -75,6 +75,10 @@ enum ServerVerb {
         /// Configuration file; when it names no source, the source is taken from the cluster
         #[arg(long)]
         config: Option<PathBuf>,
+        /// Take the place of this lost server: its address or id, as `mainstay server list` prints
+        /// them
+        #[arg(long, value_name = "SERVER")]
+        replace: Option<String>,
     },
     /// Stop the server that runs in the folder
     Stop,
@@ -111,14 +115,14 @@ pub(super) fn run(verb: &Verb) -> Result<(), Error> {
             let common = Common { dir: Some(dir), output: *output };
             return machine::runtime()?.block_on(members::remove(&common, server));
         }
-        Some(ServerVerb::Join { server, token, ca_hash, advertise, config }) => {
+        Some(ServerVerb::Join { server, token, ca_hash, advertise, config, replace }) => {
             let mut own = match config {
                 Some(path) => read_config(path)?,
                 None => ServerConfig::default(),
             };
             advertise_at(&mut own, *advertise, config.is_some());
-            let joining = join(&dir, server, token, ca_hash, own);
-            machine::runtime()?.block_on(joining)?;
+            let joining = Joining { server: server.clone(), replaces: replace.clone() };
+            machine::runtime()?.block_on(join(&dir, &joining, token, ca_hash, own))?;
         }
         None => {}
     }
@@ -143,6 +147,9 @@ pub(super) fn foreground(dir: &Path) -> Result<(), Error> {
 #[derive(Serialize, Deserialize)]
 struct Joining {
     server: String,
+    /// The lost member whose place the new one takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replaces: Option<String>,
 }
 
 async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
@@ -229,7 +236,11 @@ async fn become_member(
     let issued = keys.issued("server").map_err(ours)?;
     let tls = trust::client(&ca, &issued, b"http/1.1").map_err(ours)?;
     let client = JoinClient { address: joining.server.clone(), tls };
-    let request = MemberRequest { id: server.store().id(), address: advertised(config) };
+    let request = MemberRequest {
+        id: server.store().id(),
+        address: advertised(config),
+        replaces: joining.replaces.clone(),
+    };
     let members: Vec<String> = client.post("/mainstay/v1/members", &request).await?;
     tracing::info!(event = "member", members = members.join(" "));
     Ok(())
@@ -238,7 +249,7 @@ async fn become_member(
 /// Gets a certificate for the server's key and writes the files that the server needs to run.
 async fn join(
     dir: &Path,
-    server: &str,
+    joining: &Joining,
     token: &str,
     ca_hash: &str,
     mut config: ServerConfig,
@@ -256,6 +267,7 @@ async fn join(
         csr: request.csr.clone(),
         role: JoinRole::Server(names),
     };
+    let server = &joining.server;
     let progress = Progress::begin(&format!("joining at {server}"));
     let answer: JoinAnswer =
         JoinClient::pinned(server, ca_hash)?.post("/mainstay/v1/join", &body).await?;
@@ -286,8 +298,7 @@ async fn join(
     keys.write_issued("admin", &admin).map_err(ours)?;
     let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
     write_config(dir, &config)?;
-    let joining = Joining { server: server.to_owned() };
-    let text = serde_json::to_vec(&joining).map_err(|e| Error::ours(e.to_string()))?;
+    let text = serde_json::to_vec(joining).map_err(|e| Error::ours(e.to_string()))?;
     machine::write(&dir.join(JOINING), &text)?;
     keys.write_issued("server", &issued).map_err(ours)
 }

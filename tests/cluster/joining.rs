@@ -212,7 +212,8 @@ fn certificates_are_renewed_before_they_end() {
     let ca = server.ca().unwrap();
     let then = now().plus_seconds(-80 * 86_400);
     for (keys, name) in [(&server, "server"), (&node, "node")] {
-        let old = ca.renew(&keys.issued(name).unwrap().certificate, then).unwrap();
+        let leaf = mainstay::trust::Leaf::of(&keys.issued(name).unwrap().certificate).unwrap();
+        let old = ca.issue(&leaf, then).unwrap();
         keys.write_issued(name, &old).unwrap();
     }
     let days_left = |keys: &KeyFiles, name: &str| {

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
 
 mod backup;
+mod client;
 mod drill;
 mod gateway;
 mod ingress;
@@ -11,11 +12,13 @@ mod input;
 mod joining;
 mod keys;
 mod look;
+mod members;
 mod nodes;
 mod servers;
 mod services;
 mod source;
 mod storage;
+mod traffic;
 mod volumes;
 mod workloads;
 mod world;

@@ -128,7 +128,7 @@ fn a_leader_killed_mid_rollout_costs_three_seconds_and_nothing_else() {
 }
 
 /// The output of `mainstay server list`.
-fn servers(w: &World, node: u8) -> serde_json::Value {
+pub(crate) fn servers(w: &World, node: u8) -> serde_json::Value {
     let dir = w.server_dir(node);
     let text = w.ok(node, &["server", "list", "-o", "json", "--dir", dir.to_str().unwrap()]);
     serde_json::from_str(&text).unwrap()

@@ -143,6 +143,13 @@ impl World {
         self.harness(&[&["exec", &node.to_string()], args].concat())
     }
 
+    /// Moves this thread into the network of a node, or for `None` into that between the nodes.
+    pub(crate) fn enter(&self, node: Option<u8>) {
+        let name = node.map_or_else(|| format!("{}-fab", self.name), |node| self.host(node));
+        let space = fs::File::open(format!("/run/netns/{name}")).unwrap();
+        nix::sched::setns(space, nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
+    }
+
     /// The host name of a node, which its agent uses as the node's name.
     pub(crate) fn host(&self, node: u8) -> String {
         format!("{}-n{node}", self.name)
@@ -157,7 +164,8 @@ impl World {
         format!("{}{node}", self.net).parse().unwrap()
     }
 
-    fn api(&self, node: u8) -> String {
+    /// The address and port of a node's server.
+    pub(crate) fn api(&self, node: u8) -> String {
         SocketAddr::new(self.own_address(node), 6443).to_string()
     }
 
@@ -181,6 +189,15 @@ impl World {
     /// The program of another release on a node; `None` for this build.
     pub(crate) fn installed(&self, node: u8) -> Option<PathBuf> {
         self.programs.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+    }
+
+    /// Gives the programs that start on a node from now on these variables: `A=b C=d`.
+    pub(crate) fn set_environment(&self, node: u8, variables: &str) {
+        let (script, program) = (self.path(&format!("mainstay{node}")), self.program(node));
+        let draft = script.with_extension("sh");
+        fs::write(&draft, format!("#!/bin/sh\n{variables} exec {program} \"$@\"\n")).unwrap();
+        run(Command::new("install").arg(draft).arg(&script));
+        self.programs.lock().unwrap_or_else(PoisonError::into_inner).insert(node, script);
     }
 
     fn program(&self, node: u8) -> String {
@@ -233,6 +250,11 @@ impl World {
 
     /// Makes a node join as a server, with a token from the server on node `from`.
     pub(crate) fn join_server(&self, node: u8, from: u8) {
+        self.join_server_with(node, from, &[]);
+    }
+
+    /// As [`join_server`](Self::join_server), with further options.
+    pub(crate) fn join_server_with(&self, node: u8, from: u8, options: &[&str]) {
         let (dir, at) = (self.server_dir(node), self.api(node));
         let (config, server_dir) = (self.path("server.yaml"), self.server_dir(from));
         let args = ["token", "create", "--for", "server", "-o", "json", "--dir"];
@@ -243,7 +265,7 @@ impl World {
         let args = ["server", "join", server, "--token", token, "--ca-hash", hash];
         let own = ["--dir", dir.to_str().unwrap(), "--advertise", &at];
         let more = ["--config", config.to_str().unwrap(), "--detach"];
-        self.ok(node, &[&args[..], &own, &more].concat());
+        self.ok(node, &[&args[..], &own, &more, options].concat());
     }
 
     /// Makes machines join as nodes of the cluster.

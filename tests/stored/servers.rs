@@ -110,7 +110,8 @@ pub(crate) fn issue(authority: &KeyFiles, keys: &KeyFiles, name: &str, days: i64
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let then = Timestamp(i64::try_from(since).unwrap()).plus_seconds(-days * 86_400);
     let old = keys.issued(name).unwrap().certificate;
-    keys.write_issued(name, &authority.ca().unwrap().renew(&old, then).unwrap()).unwrap();
+    let leaf = mainstay::trust::Leaf::of(&old).unwrap();
+    keys.write_issued(name, &authority.ca().unwrap().issue(&leaf, then).unwrap()).unwrap();
 }
 
 impl Drop for Stored {

@@ -68,7 +68,7 @@ use k8s_openapi::api::{
 };
 use model::{
     Cidr, Key, NodeName, Object, Revision, SIZES_CONDITION, Timestamp, VolumeFolder,
-    session::{Hello, ObservedEvent, ObservedPod, STATIC_PODS, ToAgent, ToServer},
+    session::{Hello, ObservedEvent, ObservedPod, STATIC_PODS, ToAgent, ToServer, Welcome},
 };
 use node::{
     dns::{LISTEN_PORT, Resolvers, SearchPath},
@@ -181,6 +181,12 @@ pub struct Options {
 }
 
 impl Options {
+    /// The servers of the options, and then the others that the cluster has.
+    fn servers_with(&self, welcome: &Welcome) -> Vec<String> {
+        let others = welcome.servers.iter().filter(|server| !self.servers.contains(server));
+        self.servers.iter().chain(others).cloned().collect()
+    }
+
     fn disk(&self) -> Disk {
         Disk::new(self.dir.join("pods"), self.memory.join("pods"), self.claims())
     }
@@ -253,6 +259,7 @@ pub struct Agent {
     ask: watch::Sender<Arc<rustls::ClientConfig>>,
     serve: watch::Sender<Arc<rustls::ServerConfig>>,
     roots: watch::Receiver<String>,
+    servers: watch::Receiver<Vec<String>>,
     port_states: Option<watch::Receiver<ingress::Report>>,
 }
 
@@ -283,7 +290,7 @@ impl Agent {
 
         let (servers, known_servers) = watch::channel(options.servers.clone());
         let machine = wait_for_docker(&options, &stop).await?;
-        let api_servers = Servers::new(ask_tls, known_servers);
+        let api_servers = Servers::new(ask_tls, known_servers.clone());
         let readers = Readers::new(api_servers.clone(), options.node.clone());
         let machine = machine.asking(api_servers);
         let (docker, calls, probes) = (machine.docker(), machine.calls(), machine.probes());
@@ -380,6 +387,7 @@ impl Agent {
             ask,
             serve,
             roots,
+            servers: known_servers,
             port_states,
         })
     }
@@ -388,6 +396,11 @@ impl Agent {
     /// signs. Empty before a server of this release has sent them.
     pub fn roots(&self) -> watch::Receiver<String> {
         self.roots.clone()
+    }
+
+    /// The addresses of the servers: those of the options, and those that the cluster named last.
+    pub fn servers(&self) -> Vec<String> {
+        self.servers.borrow().clone()
     }
 
     /// Reads the node's key and certificate again after their renewal. Open connections keep the
@@ -570,6 +583,9 @@ impl Main {
     ) {
         self.read_static_pods();
         self.load().await;
+        if let Some(welcome) = &self.known.welcome {
+            servers_tell.send_replace(self.options.servers_with(welcome));
+        }
         self.look_at_images().await;
         self.look_at_volumes();
         self.sweep_volumes();
@@ -722,9 +738,7 @@ impl Main {
             }
             News::Message(message) => match *message {
                 ToAgent::Welcome(welcome) => {
-                    let known = welcome.servers.iter().chain(&self.options.servers);
-                    let unique: BTreeSet<String> = known.cloned().collect();
-                    servers.send_replace(unique.into_iter().collect());
+                    servers.send_replace(self.options.servers_with(&welcome));
                     if !welcome.roots.is_empty() {
                         self.roots.send_replace(welcome.roots.clone());
                     }

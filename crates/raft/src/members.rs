@@ -73,6 +73,15 @@ impl<M: Machine> Node<M> {
         self.change(deadline, vote, "a majority did not agree in time").await
     }
 
+    /// Gives a member another address. Leader only. Each request names the server for which it is
+    /// meant, so a wrong address lets no server count twice.
+    pub async fn set_address(&self, id: NodeId, address: &str) -> Result<(), Error> {
+        let deadline = Instant::now() + self.0.config.timeout;
+        let moved = || ChangeMembers::SetNodes(BTreeMap::from([(id, BasicNode::new(address))]));
+        let change = || self.0.raft.change_membership(moved(), true);
+        self.change(deadline, change, "a majority did not agree in time").await
+    }
+
     /// Removes a server, voter or learner. Leader only. A leader that is removed steps down.
     pub async fn remove(&self, id: NodeId) -> Result<(), Error> {
         let members = self.members();

@@ -4,6 +4,7 @@
 //! Heartbeats, entries and snapshots have separate connections, so a long snapshot never delays a
 //! heartbeat. A connection that failed in the middle of a request is dropped.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -24,6 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::mutex::lock;
 use super::types::{NodeId, Snapshot, SnapshotBytes, Types, Vote};
 use super::values::Member;
 use super::wire::{
@@ -90,9 +92,13 @@ impl Dial for TlsDial {
     }
 }
 
+/// The newest address of each member. openraft keeps its connection to a member that moves.
+pub(super) type Addresses = Arc<Mutex<BTreeMap<NodeId, String>>>;
+
 /// Makes connections for openraft.
 pub(super) struct Network {
     pub(super) dial: Arc<dyn Dial>,
+    pub(super) addresses: Addresses,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -100,7 +106,7 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, id: NodeId, node: &BasicNode) -> Connection {
         let member = Member { id, address: node.addr.clone(), voter: true };
-        Connection::new(self.dial.clone(), &member)
+        Connection { newer: self.addresses.clone(), ..Connection::new(self.dial.clone(), &member) }
     }
 }
 
@@ -111,13 +117,21 @@ pub(super) struct Connection {
     /// without the votes of the expected server.
     id: NodeId,
     address: String,
+    /// The addresses that count in place of `address`.
+    newer: Addresses,
     /// In a mutex only because openraft requires networks to be `Sync`.
     stream: Mutex<Option<Box<dyn ByteStream>>>,
 }
 
 impl Connection {
     pub(super) fn new(dial: Arc<dyn Dial>, to: &Member) -> Self {
-        Self { dial, id: to.id, address: to.address.clone(), stream: Mutex::new(None) }
+        Self {
+            dial,
+            id: to.id,
+            address: to.address.clone(),
+            newer: Addresses::default(),
+            stream: Mutex::new(None),
+        }
     }
 
     /// Sends one request and reads its answer; connects first when necessary.
@@ -161,7 +175,8 @@ impl Connection {
         }
         // There was no connection, or the peer had closed it in the meantime. Every request can be
         // repeated.
-        let dialed = tokio::time::timeout(DIAL_TIMEOUT, self.dial.dial(&self.address));
+        let address = lock(&self.newer).get(&self.id).unwrap_or(&self.address).clone();
+        let dialed = tokio::time::timeout(DIAL_TIMEOUT, self.dial.dial(&address));
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "connecting takes too long");
         let mut stream = dialed.await.map_err(late)??;
         let answer = exchange(&mut *stream, kind, body, parts).await?;

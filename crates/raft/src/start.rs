@@ -18,7 +18,7 @@ use super::keys::Keys;
 use super::log::{Log, Options};
 use super::machine::{AppliedIndex, Digests, Driver, Refusal};
 use super::mutex::lock;
-use super::network::{Dial, Network};
+use super::network::{Addresses, Dial, Network};
 use super::node::{Inner, Node, RETRY, stopped};
 use super::snapshot::Snapshots;
 use super::types::NodeId;
@@ -52,7 +52,8 @@ impl<M: Machine> Node<M> {
         let outputs = (digests.clone(), progress, refusal.clone());
         let driver = Driver::new(machine, snapshots.clone(), outputs)
             .map_err(Error::io("restore the newest snapshot"))?;
-        let network = Network { dial: dial.clone() };
+        let addresses = Addresses::default();
+        let network = Network { dial: dial.clone(), addresses: addresses.clone() };
         let raft = Raft::new(id, Arc::new(raft_config), network, log.clone(), driver);
         let raft = raft.await.map_err(|error| match refusal.get() {
             Some(why) => Error::Refused(why.clone()),
@@ -82,7 +83,7 @@ impl<M: Machine> Node<M> {
             tasks,
         };
         let node = Self(Arc::new(inner));
-        node.watch(role_sender);
+        node.watch(role_sender, addresses);
         if node.0.alone() && node.0.log.healing().is_none() {
             // No other server can stand for election, so there is no need to wait for one.
             node.0.raft.trigger().elect(false).await.map_err(stopped)?;
@@ -90,9 +91,9 @@ impl<M: Machine> Node<M> {
         Ok(node)
     }
 
-    /// Keeps the role up to date, requests a snapshot when the log has grown by enough bytes, and
-    /// notices when lost entries are complete again.
-    fn watch(&self, role: watch::Sender<Role>) {
+    /// Keeps role and addresses up to date, requests a snapshot when the log has grown by enough
+    /// bytes, and notices when lost entries are complete again.
+    fn watch(&self, role: watch::Sender<Role>, addresses: Addresses) {
         let node = Arc::downgrade(&self.0);
         let mut server = self.0.raft.server_metrics();
         let roles = tokio::spawn(async move {
@@ -102,7 +103,9 @@ impl<M: Machine> Node<M> {
                     let metrics = server.borrow_watched();
                     (metrics.vote.leader_id.term, metrics.current_leader)
                 };
-                let known = node.members().into_iter().find(|m| Some(m.id) == leader);
+                let members = node.members();
+                *lock(&addresses) = members.iter().map(|m| (m.id, m.address.clone())).collect();
+                let known = members.into_iter().find(|m| Some(m.id) == leader);
                 let is_leader = leader == Some(node.0.id);
                 let now = Role { leader: known, term, is_leader };
                 role.send_if_modified(|role| {

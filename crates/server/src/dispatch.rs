@@ -290,6 +290,7 @@ impl Dispatch {
         let (mut views, mut roles) = (self.store.views(), self.store.roles());
         let mut agents = self.agents.subscribe();
         let mut keys = self.keys.clone();
+        let mut members = self.store.members();
         write_frame(&mut writer, &self.welcome(&mut keys)).await?;
         loop {
             let view = views.borrow_and_update().clone();
@@ -323,6 +324,11 @@ impl Dispatch {
                 answer = answers.recv() => match answer {
                     Some(answer) => {
                         write_frame(&mut writer, &answer).await?;
+                        // The agent must know the other servers when this one is gone.
+                        let earlier = std::mem::replace(&mut members, self.store.members());
+                        if members != earlier {
+                            write_frame(&mut writer, &self.welcome(&mut keys)).await?;
+                        }
                         false
                     }
                     None => true,

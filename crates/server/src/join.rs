@@ -186,6 +186,7 @@ pub(super) fn router(joins: Arc<Joins>) -> Router {
         .route("/mainstay/v1/join", post(join))
         .route(backup::PATH, get(backup::answer))
         .route(members::PATH, post(members::add))
+        .route(members::MOVE_PATH, post(members::relocate))
         .route(members::REMOVE_PATH, post(members::remove))
         .route("/mainstay/v1/renew", post(renew))
         .route("/mainstay/v1/tokens", post(make_token))

@@ -192,7 +192,9 @@ impl Server {
     ) -> Result<Self, Error> {
         resume::finish(dir)?;
         let keys = KeyFiles::new(dir.join(PKI));
-        let keyring = renew::Keyring::open(keys)?;
+        let host = config.advertise.map(|address| address.ip().to_string());
+        let names = config.names.iter().cloned().chain(host).collect();
+        let keyring = renew::Keyring::open(keys, names)?;
         let keys = keyring.keys();
         let listener = bind(config.listen).await?;
         let metrics_listener = bind(config.metrics).await?;
@@ -306,6 +308,11 @@ impl Server {
             Err(why) => tracing::warn!(event = "settings not used", why),
         }
         let address = advertised(config, api_address);
+        if config.advertise.is_some() {
+            let telling = members::tell_address(store.clone(), address);
+            let telling = stop.clone().run_until_cancelled_owned(telling);
+            loops.spawn(async { telling.await.unwrap_or_default() });
+        }
         let driver_config = lead::DriverConfig { timing, pool, ..lead::DriverConfig::default() };
         loops.spawn(autoscale::run(store.clone(), measured, prometheus, stop.clone()));
         if let Some(acme) = acme {

@@ -1,9 +1,9 @@
-//! The members of the log: adds a server, replaces a lost one, or removes one.
+//! The members of the log: adds a server, replaces a lost one, moves one, or removes one.
 //!
 //! A lost server counts as a member until it is removed: of three servers with one lost, no further
 //! server may be lost. This module decides which change is allowed; the log then makes it.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use api::{Deed, Peer};
 use axum::{Extension, Json, extract::State, http::StatusCode};
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{
     SERVERS_GROUP, Store,
+    ask_leader::exchange,
     deeds::{self, Asker},
     join::{JoinRefusal, Joins},
 };
@@ -20,6 +21,9 @@ use crate::silence::printed_member;
 
 /// The path on which a server asks to become a member.
 pub(super) const PATH: &str = "/mainstay/v1/members";
+
+/// The path on which a member tells its new address.
+pub(super) const MOVE_PATH: &str = "/mainstay/v1/members/move";
 
 /// The path on which an administrator removes a server.
 pub(super) const REMOVE_PATH: &str = "/mainstay/v1/members/remove";
@@ -37,7 +41,13 @@ const GONE_WAIT: Duration = Duration::from_secs(20);
 /// Time between two checks of that member.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The request of a server with a certificate to become a member of the log.
+/// Time until a member that could not tell its new address tries again.
+const TELL_AGAIN: Duration = Duration::from_secs(1);
+
+/// Longest wait for the answer to that.
+const TELL_MAX: Duration = Duration::from_secs(20);
+
+/// The request of a server with a certificate to become a member of the log, or to move.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct MemberRequest {
@@ -45,6 +55,9 @@ pub struct MemberRequest {
     pub id: NodeId,
     /// The address at which the other servers reach the new member.
     pub address: SocketAddr,
+    /// The lost member whose place the new one takes, named as in a [`RemoveRequest`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 /// The request of an administrator to remove a server.
@@ -124,6 +137,39 @@ impl Servers {
             )),
         }
     }
+
+    /// The member that leaves when a server joins: the one at its address, or the one that it
+    /// names. An error while that member answers.
+    fn leaving(&self, request: &MemberRequest) -> Result<Option<&Member>, String> {
+        let at_address = self.replaced(request.id, &request.address.to_string())?;
+        // A server asks again when it has missed the answer.
+        let is_done = self.all.iter().any(|(m, _)| m.id == request.id && m.voter);
+        let Some(name) = request.replaces.as_ref().filter(|_| !is_done) else {
+            return Ok(at_address);
+        };
+        let named = self.find(name)?;
+        if let Some(other) = at_address.filter(|other| other.id != named.id) {
+            return Err(format!(
+                "{} is another member's address: take that one out first",
+                other.address
+            ));
+        }
+        match self.all.iter().any(|(m, ago)| m.id == named.id && *ago >= GONE_AFTER) {
+            true => Ok(Some(named)),
+            false => Err(format!("{name} still answers: stop it first")),
+        }
+    }
+
+    /// Refuses to move a server that is not a member, or to the address of another member.
+    fn may_move(&self, id: NodeId, address: &str) -> Result<(), String> {
+        self.find(&format!("{id:016x}"))?;
+        match self.all.iter().find(|(m, _)| m.address == address && m.id != id) {
+            Some((other, _)) => {
+                Err(format!("{address} is the address of server {:016x}", other.id))
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 /// The caller, if it is an administrator.
@@ -133,18 +179,23 @@ pub(super) fn administrator(peer: Option<Extension<Peer>>) -> Result<Peer, JoinR
     found.ok_or_else(|| JoinRefusal::forbidden("only an administrator may do this"))
 }
 
+/// Refuses callers that are not servers.
+fn only_servers(peer: Option<Extension<Peer>>) -> Result<(), JoinRefusal> {
+    match peer.is_some_and(|peer| peer.groups.iter().any(|g| g == SERVERS_GROUP)) {
+        true => Ok(()),
+        false => Err(JoinRefusal::forbidden("only a server that joined may become a member")),
+    }
+}
+
 pub(super) async fn add(
     State(joins): State<Arc<Joins>>,
     peer: Option<Extension<Peer>>,
     from: Asker,
     Json(request): Json<MemberRequest>,
 ) -> Result<(Extension<Deed>, Json<Vec<String>>), JoinRefusal> {
-    let is_server = |p: &Extension<Peer>| p.groups.iter().any(|g| g == SERVERS_GROUP);
-    if !peer.as_ref().is_some_and(is_server) {
-        return Err(JoinRefusal::forbidden("only a server that joined may become a member"));
-    }
+    only_servers(peer)?;
     let address = request.address.to_string();
-    let replaced = replaced(&joins.store, request.id, &address).await?;
+    let replaced = replaced(&joins.store, &request).await?;
     joins.store.node().add(request.id, &address, replaced.as_ref()).await?;
     let replacing = replaced.map(|old| format!(" in the place of {:016x}", old.id));
     let what = format!(
@@ -157,16 +208,58 @@ pub(super) async fn add(
 }
 
 /// The member that a new server replaces; waits until that member counts as gone.
-async fn replaced(store: &Store, id: NodeId, address: &str) -> Result<Option<Member>, JoinRefusal> {
+async fn replaced(store: &Store, request: &MemberRequest) -> Result<Option<Member>, JoinRefusal> {
     let deadline = Instant::now() + GONE_WAIT;
     loop {
         let servers = Servers::of(store).ok_or_else(|| JoinRefusal::elsewhere(store))?;
-        match servers.replaced(id, address) {
+        match servers.leaving(request) {
             Ok(replaced) => return Ok(replaced.cloned()),
             Err(why) if Instant::now() >= deadline => {
                 return Err(JoinRefusal::new(StatusCode::CONFLICT, "Conflict", why));
             }
             Err(_) => tokio::time::sleep(LOOK).await,
+        }
+    }
+}
+
+pub(super) async fn relocate(
+    State(joins): State<Arc<Joins>>,
+    peer: Option<Extension<Peer>>,
+    from: Asker,
+    Json(request): Json<MemberRequest>,
+) -> Result<(Extension<Deed>, Json<()>), JoinRefusal> {
+    only_servers(peer)?;
+    let (id, address) = (request.id, request.address.to_string());
+    let servers = Servers::of(&joins.store).ok_or_else(|| JoinRefusal::elsewhere(&joins.store))?;
+    let conflict = |why| JoinRefusal::new(StatusCode::CONFLICT, "Conflict", why);
+    servers.may_move(id, &address).map_err(conflict)?;
+    joins.store.node().set_address(id, &address).await?;
+    let what = format!("server {id:016x} is at {address} now");
+    Ok((deeds::record(&joins.store, ("ServerMoved", None), what, from), Json(())))
+}
+
+/// Tells the leader this server's address, until the log has no other one for it. No leader reaches
+/// this server before, so it asks each member.
+pub(super) async fn tell_address(store: Store, address: SocketAddr) {
+    let request = MemberRequest { id: store.id(), address, replaces: None };
+    let body = serde_json::to_vec(&request).expect("an id and an address are JSON");
+    let (own, mut refusals) = (address.to_string(), BTreeSet::new());
+    loop {
+        // A log that has just started shows its members a moment later.
+        tokio::time::sleep(TELL_AGAIN).await;
+        let members = store.members();
+        if members.iter().any(|member| member.id == request.id && member.address == own) {
+            return;
+        }
+        for member in members.iter().filter(|_| members.iter().any(|m| m.id == request.id)) {
+            let at = if member.id == request.id { &own } else { &member.address };
+            match exchange(store.tls(), at, MOVE_PATH, body.clone(), TELL_MAX).await {
+                Ok(()) => return,
+                Err(error) if refusals.insert(error.to_string()) => {
+                    tracing::info!(event = "new address not taken", server = at, %error);
+                }
+                Err(_) => {}
+            }
         }
     }
 }
@@ -231,6 +324,32 @@ mod tests {
         assert!(why.contains("only 1 of 2 servers") && why.contains("take out 10.0.0.3"), "{why}");
         assert!(keeps(&[0], 1).unwrap_err().contains("the only server"));
         assert_eq!(keeps(&[0, 0], 2), Ok(()));
+    }
+
+    #[test]
+    fn a_server_at_another_address_replaces_the_silent_one_that_it_names() {
+        let all = servers(&[0, 0, 99, 99]);
+        let leaving = |id, address: &str, name: &str| {
+            let (address, replaces) = (address.parse().unwrap(), Some(name.to_owned()));
+            all.leaving(&MemberRequest { id, address, replaces }).map(|m| m.map(|m| m.id))
+        };
+        assert_eq!(leaving(9, "10.0.0.9:6443", "10.0.0.3"), Ok(Some(3)));
+        assert_eq!(leaving(2, "10.0.0.2:6443", "10.0.0.7"), Ok(None), "it asks again");
+        for (address, name, why) in [
+            ("10.0.0.9:6443", "10.0.0.2", "still answers"),
+            ("10.0.0.9:6443", "10.0.0.7", "not a server"),
+            ("10.0.0.4:6443", "10.0.0.3", "another member's address"),
+        ] {
+            assert!(leaving(9, address, name).unwrap_err().contains(why), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_member_moves_to_an_address_that_no_other_has() {
+        let all = servers(&[0, 0, 99]);
+        assert_eq!(all.may_move(3, "10.0.0.9:6443"), Ok(()));
+        assert!(all.may_move(3, "10.0.0.2:6443").unwrap_err().contains("is the address of"));
+        assert!(all.may_move(9, "10.0.0.9:6443").unwrap_err().contains("not a server"));
     }
 
     #[test]

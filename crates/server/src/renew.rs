@@ -8,7 +8,7 @@ use rustls::{ClientConfig, ServerConfig};
 use state::View;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trust::{ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, KeyFiles, Validity};
+use trust::{ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, KeyFiles, Leaf, Validity};
 
 use super::{
     clock,
@@ -31,6 +31,8 @@ const SERVER: &str = "server";
 /// The server's keys in the form that the listener and the clients use.
 pub(super) struct Keyring {
     files: KeyFiles,
+    /// The names and addresses for which the server's certificate must be valid.
+    names: Vec<String>,
     keys: watch::Sender<Arc<Keys>>,
     listener: watch::Sender<Arc<ServerConfig>>,
     servers: watch::Sender<Arc<ClientConfig>>,
@@ -39,15 +41,22 @@ pub(super) struct Keyring {
 
 impl Keyring {
     /// Reads the keys and renews the due ones at once.
-    pub(super) fn open(files: KeyFiles) -> Result<Self, trust::Error> {
+    pub(super) fn open(files: KeyFiles, names: Vec<String>) -> Result<Self, trust::Error> {
         let keys = Keys::of_folder(&files)?;
-        if let Err(error) = renew_due(&files, &keys) {
+        if let Err(error) = renew_due(&files, &keys, &names) {
             tracing::warn!(event = "certificate not renewed", %error);
         }
         let (listener, servers, agents) = configs(&files, &keys)?;
         let (listener, servers, agents) =
             (watch::Sender::new(listener), watch::Sender::new(servers), watch::Sender::new(agents));
-        Ok(Self { files, keys: watch::Sender::new(Arc::new(keys)), listener, servers, agents })
+        Ok(Self {
+            files,
+            names,
+            keys: watch::Sender::new(Arc::new(keys)),
+            listener,
+            servers,
+            agents,
+        })
     }
 
     /// The keys of the cluster.
@@ -123,7 +132,7 @@ impl Keyring {
         let is_new = number > known.number();
         let next = Arc::new(known.with(record)?);
         next.save(&self.files)?;
-        renew_due(&self.files, &next)?;
+        renew_due(&self.files, &next, &self.names)?;
         self.show(&next)?;
         self.keys.send_replace(next);
         if is_new {
@@ -135,7 +144,7 @@ impl Keyring {
     /// Renews the due keys; returns the time until the next check.
     fn look(&self) -> Result<Duration, trust::Error> {
         let keys = self.keys.borrow().clone();
-        if renew_due(&self.files, &keys)? {
+        if renew_due(&self.files, &keys, &self.names)? {
             self.show(&keys)?;
         }
         let mut pause = Duration::from_secs(LOOK_SECONDS_MAX);
@@ -168,19 +177,22 @@ fn configs(files: &KeyFiles, keys: &Keys) -> Result<Configs, trust::Error> {
     ))
 }
 
-/// Renews the keys that are due, or that a replaced CA has signed; returns whether there were any.
-fn renew_due(files: &KeyFiles, keys: &Keys) -> Result<bool, trust::Error> {
+/// Renews the keys that are due, that a replaced CA has signed, or that lack one of the server's
+/// `names`; returns whether there were any.
+fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, trust::Error> {
     let mut any = false;
     for name in NAMES.into_iter().filter(|name| files.has(name)) {
         let ca = if name == SERVER { &keys.server_ca } else { &keys.ca };
         let certificate = files.issued(name)?.certificate;
-        let is_due = Validity::of(&certificate)?.renew_at() <= clock::now();
+        let mut leaf = Leaf::of(&certificate)?;
+        let has_new_names = name == SERVER && leaf.add_names(names);
+        let is_due = has_new_names || Validity::of(&certificate)?.renew_at() <= clock::now();
         // Without the record, it is not known which CA signs for servers.
         if !is_due && (keys.record.is_none() || trust::has_signed(ca.certificate(), &certificate)?)
         {
             continue;
         }
-        files.replace_issued(name, &ca.renew(&certificate, clock::now())?)?;
+        files.replace_issued(name, &ca.issue(&leaf, clock::now())?)?;
         tracing::info!(event = "certificate renewed", name);
         any = true;
     }
@@ -189,7 +201,7 @@ fn renew_due(files: &KeyFiles, keys: &Keys) -> Result<bool, trust::Error> {
 
 #[cfg(test)]
 mod tests {
-    use trust::{Ca, CertifiedKey, Leaf};
+    use trust::{Ca, CertifiedKey};
 
     use super::*;
 
@@ -215,7 +227,7 @@ mod tests {
         keys.write_issued("admin", &fresh).unwrap();
         let old = keys.issued("server").unwrap();
         keys.write_ca(&ca).unwrap();
-        let _ring = Keyring::open(keys.clone()).unwrap();
+        let _ring = Keyring::open(keys.clone(), vec!["localhost".into()]).unwrap();
         let new = keys.issued("server").unwrap();
         assert_ne!((&new.key, &new.certificate), (&old.key, &old.certificate));
         let left = Validity::of(&new.certificate).unwrap().until.since(clock::now());
@@ -236,7 +248,7 @@ mod tests {
         let due = Validity::of(&old.certificate).unwrap().renew_at().since(clock::now());
         assert!(due <= Duration::from_secs(early), "{due:?}");
         keys.write_ca(&ca).unwrap();
-        let ring = Keyring::open(keys.clone()).unwrap();
+        let ring = Keyring::open(keys.clone(), vec!["localhost".into()]).unwrap();
         assert_eq!(keys.issued("server").unwrap().certificate, old.certificate, "not yet due");
         let (mut listener, mut dial) = (ring.listener(), ring.servers());
         let stop = CancellationToken::new();

@@ -259,6 +259,10 @@ fn unexplained(object: &str, calls: &[&Call]) -> Option<String> {
         able.sort_by_key(|(_, call)| std::cmp::Reverse(call.end.unwrap_or(u64::MAX)));
         for (at, call) in able {
             let Some(after) = call.after(content) else { continue };
+            if call.end.is_none() && after == content {
+                // It needs no place, and each choice of such calls would be tried.
+                continue;
+            }
             let mut placed = placed.clone();
             placed[at / 64] |= 1 << (at % 64);
             if tried.insert((placed.clone(), after)) {

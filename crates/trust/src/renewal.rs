@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use model::Timestamp;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::ca::{Ca, CertifiedKey, Error, Leaf, certificate_of};
+use super::ca::{Ca, Error, Leaf, certificate_of};
 
 /// One day in milliseconds.
 const DAY_MS: i64 = 86_400_000;
@@ -42,14 +42,27 @@ impl Ca {
         let leaf = parsed(self.certificate(), |parsed| leaf(parsed, 0))?;
         Ok(leaf.common_name)
     }
+}
 
-    /// Creates a new key, and a certificate for it with the content of `certificate`, valid from
-    /// now on for the same time.
-    pub fn renew(&self, certificate: &str, now: Timestamp) -> Result<CertifiedKey, Error> {
+impl Leaf {
+    /// The content of a certificate, for another one that is valid for as long.
+    pub fn of(certificate: &str) -> Result<Self, Error> {
         let validity = Validity::of(certificate)?;
         let days = ((validity.until.0 - validity.from.0) / DAY_MS).max(1);
-        let leaf = parsed(certificate, |parsed| leaf(parsed, days))?;
-        self.issue(&leaf, now)
+        parsed(certificate, |parsed| leaf(parsed, days))
+    }
+
+    /// Adds names and addresses; returns whether any was new.
+    pub fn add_names(&mut self, names: &[String]) -> bool {
+        let count = self.names.len();
+        for name in names {
+            // An address of IPv6 has several spellings.
+            let name = name.parse::<IpAddr>().map_or_else(|_| name.clone(), |ip| ip.to_string());
+            if !self.names.contains(&name) {
+                self.names.push(name);
+            }
+        }
+        self.names.len() > count
     }
 }
 

@@ -150,7 +150,7 @@ fn a_renewed_certificate_says_the_same_for_as_long() {
     assert!(before.renew_at() < now(), "two thirds of 90 days are over after 60");
     assert!(before.renew_at() > then.plus_seconds(59 * 86_400));
 
-    let new = ca.renew(&old.certificate, now()).unwrap();
+    let new = ca.issue(&Leaf::of(&old.certificate).unwrap(), now()).unwrap();
     let after = Validity::of(&new.certificate).unwrap();
     assert_eq!(after.until.0 - after.from.0, before.until.0 - before.from.0);
     assert!(after.until > now().plus_seconds(89 * 86_400));
