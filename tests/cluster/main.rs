@@ -18,6 +18,7 @@ mod servers;
 mod services;
 mod source;
 mod storage;
+mod torture;
 mod traffic;
 mod volumes;
 mod workloads;

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 use crate::world::{CALM, NAMESPACE, World, until};
 
 /// A ConfigMap with this many bytes; large ones fill a log quickly.
-fn config_map(name: &str, bytes: usize) -> String {
+pub(crate) fn config_map(name: &str, bytes: usize) -> String {
     let data = "x".repeat(bytes);
     format!(
         "{{\"apiVersion\": \"v1\", \"kind\": \"ConfigMap\", \"metadata\": {{\"name\": \"{name}\", \

@@ -16,7 +16,6 @@ mod freezes;
 #[path = "../../crates/git/src/tests/server.rs"]
 #[allow(clippy::unwrap_used, reason = "shared with the tests of the room")]
 mod git_server;
-mod history;
 mod identity;
 mod kustomizations;
 mod notices;
