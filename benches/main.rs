@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a measurement prints")]
 
 mod admission;
+#[path = "../tests/cluster/client.rs"]
+mod client;
 mod common;
 mod dns;
 mod etcd;
@@ -22,11 +24,15 @@ mod pods;
 mod propose;
 mod push;
 mod put;
+mod reach;
 mod restart;
 mod services;
 mod serving;
 mod sessions;
 mod watchers;
+#[allow(dead_code, reason = "a measurement uses a part of it")]
+#[path = "../tests/cluster/world.rs"]
+mod world;
 mod write;
 
 use common::Result;
@@ -38,7 +44,7 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 22] = [
+const ALL: [(&str, Run); 23] = [
     ("admission", admission::run),
     ("bump", folders::bumped),
     ("dns", dns::run),
@@ -55,6 +61,7 @@ const ALL: [(&str, Run); 22] = [
     ("propose", propose::run),
     ("push", push::run),
     ("put", put::run),
+    ("reach", reach::run),
     ("restart", restart::run),
     ("services", services::run),
     ("sessions", sessions::run),

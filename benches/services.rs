@@ -11,9 +11,9 @@ use std::{
 };
 
 use mainstay::{
-    agent::nftables::Nftables,
+    agent::{iptables::Iptables, nftables::Nftables},
     model::{NodeName, Object},
-    node::rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL},
+    node::rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL, diff},
 };
 use nix::{
     libc::linger,
@@ -41,24 +41,59 @@ pub(crate) fn run() -> Result<()> {
     common::title("services: two endpoints each, in network namespaces");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(full_load())?;
+    runtime.block_on(change_of_chain())?;
     runtime.block_on(change_and_connect())
 }
 
 async fn full_load() -> Result<()> {
-    let chains = program(ProxyMode::Iptables, LOADED)?.rules.to_restore();
+    let rules = program(ProxyMode::Iptables, LOADED)?.rules;
+    let chains = rules.to_restore();
     let table = program(ProxyMode::Nftables, LOADED)?.table.ok_or("no table")?;
-    let (mut ours, mut theirs) = (vec![], vec![]);
+    let (mut ours, mut ours_as_chains, mut theirs) = (vec![], vec![], vec![]);
     for _ in 0..LOADS {
         let space = Cluster::new("maps")?;
         let begun = Instant::now();
         Nftables::new(space.0.netns(), Family::Ipv4).sync(&table).await?;
         ours.push(ms(begun.elapsed()));
+        let space = Cluster::new("agent")?;
+        let begun = Instant::now();
+        Iptables::open(space.0.netns(), Family::Ipv4).await?.sync(&rules).await?;
+        ours_as_chains.push(ms(begun.elapsed()));
         let space = Cluster::new("chains")?;
         let begun = Instant::now();
         space.feed("iptables-restore", &chains)?;
         theirs.push(ms(begun.elapsed()));
     }
     common::compare(("10,000 Services in nftables", &ours), ("iptables-restore", &theirs), 0.15);
+    common::compare(("the same in iptables", &ours_as_chains), ("iptables-restore", &theirs), 1.15);
+    Ok(())
+}
+
+/// From changed objects to the kernel, beside a load of the finished text.
+async fn change_of_chain() -> Result<()> {
+    let space = Cluster::new("chain")?;
+    let mut iptables = Iptables::open(space.0.netns(), Family::Ipv4).await?;
+    let (facts, mut renderer) = (facts(ProxyMode::Iptables)?, Renderer::default());
+    let mut objects = objects(LOADED)?;
+    let mut before = renderer.render(&facts, &objects).rules;
+    iptables.sync(&before).await?;
+    let (mut ours, mut theirs) = (vec![], vec![]);
+    for last in 0..CHANGES {
+        objects[0] = slice(0, Ipv4Addr::new(10, 244, 3, u8::try_from(last)?))?;
+        let begun = Instant::now();
+        let after = renderer.render(&facts, &objects).rules;
+        iptables.sync(&after).await?;
+        ours.push(ms(begun.elapsed()));
+        let (text, begun) = (diff(&before, &after), Instant::now());
+        space.feed("iptables-restore", &text)?;
+        theirs.push(ms(begun.elapsed()));
+        before = after;
+    }
+    common::compare(
+        ("one endpoint of 10,000 in iptables", &ours),
+        ("iptables-restore", &theirs),
+        1.3,
+    );
     Ok(())
 }
 
