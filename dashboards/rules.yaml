@@ -101,6 +101,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The container engine of {{ $labels.instance }} does not answer; its containers run on"
+      - alert: MainstayConnectionTableNearlyFull
+        expr: mainstay_agent_conntrack_entries > 0.8 * (mainstay_agent_conntrack_limit > 0)
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon drop new connections"
+          description: Raise `net.netfilter.nf_conntrack_max` there.
       - alert: MainstayDeploymentUnavailable
         expr: >-
           max by (namespace, deployment) (kube_deployment_status_replicas_available)

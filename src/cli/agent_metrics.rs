@@ -54,6 +54,10 @@ pub(super) fn own(look: &Look) -> Vec<Sample> {
         Sample::new("mainstay_agent_rule_loads_total", &["done"], number(look.loads_done)),
         Sample::new("mainstay_agent_rule_loads_total", &["failed"], number(look.loads_failed)),
     ];
+    if let Some(size) = look.connections {
+        samples.push(Sample::new("mainstay_agent_conntrack_entries", &[], number(size.entries)));
+        samples.push(Sample::new("mainstay_agent_conntrack_limit", &[], number(size.limit)));
+    }
     for (policy, packets) in &look.refusals {
         let (namespace, name) = policy.split_once('/').unwrap_or(("", policy));
         let labels = [namespace, name];

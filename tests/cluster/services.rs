@@ -1,6 +1,6 @@
 //! Services on real nodes.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, io::Read, process::Stdio, time::Duration};
 
 use serde_json::json;
 
@@ -290,4 +290,34 @@ fn an_address_of_the_pool_moves_when_its_node_is_gone() {
     run(w.inside(holders[0], &["ip", "link", "set", "eth0", "down"]));
     assert!(get_from(&w, "fab", &url).is_err(), "nobody holds it yet");
     until("the other node answers", || get_from(&w, "fab", &url).ok());
+}
+
+/// With the older variant of iptables, all programs of a machine share one lock.
+#[test]
+fn services_answer_while_another_program_holds_the_lock_of_iptables() {
+    let test = "services_answer_while_another_program_holds_the_lock_of_iptables";
+    let Some(w) = World::up(test, 1) else { return };
+    if !w.inside(1, &["iptables-legacy", "-t", "raw", "-S"]).output().unwrap().status.success() {
+        return eprintln!("skipped {test}: needs iptables-legacy");
+    }
+    let legacy = run(w.inside(1, &["sh", "-c", "command -v iptables-legacy"]));
+    std::fs::create_dir(w.path("bin")).unwrap();
+    std::os::unix::fs::symlink(legacy.trim(), w.path("bin/iptables")).unwrap();
+    w.set_environment(1, &format!("PATH={:?}:$PATH", w.path("bin")));
+    w.servers(1, CALM);
+    w.agents(&[1]);
+    let (web, front) = (deployment("web", 1, "1"), service("web", 30080));
+    w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &web), ("svc.yaml", &front)], "web");
+    let answer = |port: u16| w.get(1, &format!("http://127.0.0.1:{port}/name"));
+    until("the Service answers", || answer(30080));
+
+    let mut holder = w.inside(1, &["flock", "/run/xtables.lock", "sh", "-c", "echo; cat"]);
+    let mut holder = holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    holder.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    w.push(&[("svc.yaml", &service("web", 30081))], "another port");
+    throughout(Duration::from_secs(30), "the old rules stay", || answer(30080).is_some());
+    drop(holder.stdin.take());
+    holder.wait().unwrap();
+    until("the new rules come", || answer(30081));
+    assert!(w.talk(1).contains("another program holds the lock of iptables"));
 }

@@ -1,4 +1,4 @@
-//! Deletes connection-tracking entries that no longer match the rules.
+//! Deletes connection-tracking entries that no longer match the rules, and counts all entries.
 //!
 //! In: the list from `node::rules::stale`. Out: the entries are deleted. Without the tool
 //! `conntrack` (Debian package of that name) no entry is deleted; [`Conntrack::problem`] says so.
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use node::rules::{Family, StaleFlow, UdpFronts, stale_entries};
 
-use super::command::{CommandError, Netns, run};
+use super::command::{CommandError, Netns, blocking, run};
 
 /// Longest time for one call; a table of 262,144 entries is listed in a second.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -15,6 +15,37 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Most flows that are deleted in one run, at 3 ms each. Only the deletion of a large service has
 /// more; the others expire after `nf_conntrack_udp_timeout_stream` (120 s).
 const FLOWS_MAX: usize = 1_000;
+
+/// From this share of its limit on, a table counts as full. At the limit, entries come and go.
+const FULL_PERCENT: u64 = 95;
+
+/// How many connections the kernel tracks. At its limit, it drops the packets of new ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableSize {
+    /// The number of tracked connections.
+    pub entries: u64,
+    /// The most that there may be; 0 for any number.
+    pub limit: u64,
+}
+
+impl TableSize {
+    /// That of this thread's network namespace; `None` while the kernel tracks nothing.
+    pub fn read() -> Option<Self> {
+        let number = |name: &str| {
+            let path = format!("/proc/sys/net/netfilter/nf_conntrack_{name}");
+            std::fs::read_to_string(path).ok()?.trim().parse().ok()
+        };
+        Some(Self { entries: number("count")?, limit: number("max")? })
+    }
+}
+
+/// The limit of a namespace's table, if the table is full.
+pub async fn limit_if_full(netns: &Netns) -> Result<Option<u64>, CommandError> {
+    let size = blocking(netns, "sysctl", DEADLINE, TableSize::read).await?;
+    let is_full =
+        |size: &TableSize| size.limit > 0 && size.entries * 100 >= size.limit * FULL_PERCENT;
+    Ok(size.filter(is_full).map(|size| size.limit))
+}
 
 /// The connection tracking of one network namespace, for one family of addresses.
 #[derive(Debug)]

@@ -22,6 +22,8 @@ pub struct Reach {
     pub keyless: Vec<IpAddr>,
     /// The reason why this node cannot encrypt packets, when it must.
     pub failure: Option<String>,
+    /// The limit of tracked connections, when the node has reached it.
+    pub connections_max: Option<u64>,
 }
 
 impl Reach {
@@ -32,6 +34,14 @@ impl Reach {
 
     /// Whether all nodes answer, with one word and one sentence about the paths.
     pub fn words(&self) -> (bool, &'static str, String) {
+        if let Some(limit) = self.connections_max {
+            let text = format!(
+                "new connections are dropped, because the kernel tracks {limit} already: raise \
+                 the limit with `sysctl net.netfilter.nf_conntrack_max={}`",
+                limit * 2
+            );
+            return (false, "ConnectionTableFull", text);
+        }
         if let Some(why) = &self.failure {
             let text = format!("pods do not reach nodes that require encryption: {why}");
             return (false, "EncryptionFailed", text);

@@ -35,6 +35,7 @@ use tokio::{
 use super::{
     Health,
     claim_folders::{ClaimFolders, FolderSpace},
+    conntrack::TableSize,
     dns,
     facts::MachineFacts,
     ingress::{Counts, Series},
@@ -219,6 +220,8 @@ pub struct Look {
     pub docker_up: bool,
     /// Requests that were refused or not answered.
     pub docker_errors: u64,
+    /// The connections that the kernel tracks.
+    pub connections: Option<TableSize>,
     /// Successful loads of Service rules.
     pub loads_done: u64,
     /// Failed loads of Service rules.
@@ -261,6 +264,7 @@ impl Vitals {
         Look {
             docker_up: !self.calls.silent.load(Ordering::Relaxed),
             docker_errors: self.calls.errors.load(Ordering::Relaxed),
+            connections: TableSize::read(),
             loads_done: self.loads.done.load(Ordering::Relaxed),
             loads_failed: self.loads.failed.load(Ordering::Relaxed),
             refusals: self.loads.refusals(),

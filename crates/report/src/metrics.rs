@@ -298,6 +298,20 @@ pub const METRICS: &[Metric] = &[
     ),
     of(
         Agent,
+        Gauge,
+        "mainstay_agent_conntrack_entries",
+        &[],
+        "Connections that the kernel tracks, in entries",
+    ),
+    of(
+        Agent,
+        Gauge,
+        "mainstay_agent_conntrack_limit",
+        &[],
+        "Most connections that the kernel tracks before it drops new ones, in entries",
+    ),
+    of(
+        Agent,
         Counter,
         "mainstay_agent_dns_answers_total",
         &["source", "result"],

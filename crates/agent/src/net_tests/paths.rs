@@ -2,9 +2,10 @@
 
 use std::{
     io::{Read, Write},
-    net::{IpAddr, Ipv4Addr, TcpListener, TcpStream},
+    net::{IpAddr, Ipv4Addr, TcpListener, TcpStream, UdpSocket},
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
 };
 
 use model::{NodeName, Object, Revision};
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 use super::{
     super::{
         command::Netns,
+        conntrack::TableSize,
         network::Network,
         proxy::{self, Config, Proxy, ProxyInput},
         reach::Reach,
@@ -257,4 +259,64 @@ async fn machines_with_ipv6_alone_carry_both_families() {
             fabric.drop_pods(false);
         }
     }
+}
+
+/// The kernel removes the routes over a link that goes down.
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_reach_each_other_again_after_a_link_has_flapped() {
+    if !may_run() {
+        return;
+    }
+    let fabric = Fabric::new();
+    serve(&fabric.path("p2"), "p2", 8080);
+    let proxies = [fabric.proxy(1), fabric.proxy(2)];
+    for proxy in &proxies {
+        reaches(proxy, Reach { direct: 1, ..Reach::default() }).await;
+    }
+    for state in ["down", "up"].repeat(5) {
+        fabric.run("n1", &format!("ip link set eth0 {state}"));
+        proxies[0].look();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
+    let is_back = || fabric.run("n1", "ip route show 10.244.2.0/24").contains("dev eth0");
+    let back = async {
+        while !is_back() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(PATIENCE * 3, back).await.unwrap();
+    assert_eq!(calls(&fabric.path("p1"), ([10, 244, 2, 5], 8080)), ["p2 called by 10.244.1.5"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_table_of_connections_is_named_until_it_has_room() {
+    /// The kernel's own limit on large machines. Only the whole machine can have another.
+    const ENTRIES_MAX: u64 = 262_144;
+    if !may_run() {
+        return;
+    }
+    let fabric = Fabric::new();
+    let proxies = [fabric.proxy(1), fabric.proxy(2)];
+    let direct = Reach { direct: 1, ..Reach::default() };
+    reaches(&proxies[0], direct.clone()).await;
+    let limit = inside(&fabric.path("n1"), TableSize::read).unwrap().limit;
+    if !(1..=ENTRIES_MAX).contains(&limit) {
+        return eprintln!("skipped: this machine tracks too many connections to fill its table");
+    }
+    fabric.run("n1", "sysctl -qw net.netfilter.nf_conntrack_udp_timeout=300");
+    inside(&fabric.path("n1"), || {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        for number in 0..u32::try_from(limit).unwrap() {
+            let to = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
+            // The kernel may refuse the last ones.
+            let _refused = socket.send_to(&[], (to, 9));
+        }
+    });
+    proxies[0].look();
+    let full = Reach { connections_max: Some(limit), ..direct.clone() };
+    assert_eq!(full.words().1, "ConnectionTableFull");
+    reaches(&proxies[0], full).await;
+    fabric.run("n1", "conntrack -F");
+    proxies[0].look();
+    reaches(&proxies[0], direct).await;
 }

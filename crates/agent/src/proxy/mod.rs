@@ -51,6 +51,7 @@ use self::{
 use super::{
     balancer::{self, HealthPorts, HeldAddresses},
     command::Netns,
+    conntrack,
     dns::{self, Dns},
     encryption::{self, Encryption},
     network::{self, Network},
@@ -407,7 +408,7 @@ impl Loop {
             encrypted: count(|path| matches!(path, Path::Encrypted(_))),
             silent: addresses(&mut self.summary.silent.intersection(&self.answering)),
             keyless: addresses(&mut keyless.map(|(range, _)| range)),
-            failure: report.reach.failure.take(),
+            ..std::mem::take(&mut report.reach)
         };
         self.used = Some(used.clone());
         let synced = synced.map_err(|e| chain(&e))?;
@@ -535,6 +536,10 @@ impl Loop {
                 }
                 Err(cause) => report.problems.push(cause),
             }
+        }
+        match conntrack::limit_if_full(&self.config.netns).await {
+            Ok(limit) => report.reach.connections_max = limit,
+            Err(cause) => report.problems.push(chain(&cause)),
         }
         let counted = self.count_refusals().await.err();
         report.problems.extend(counted);
