@@ -80,17 +80,21 @@ impl DesiredState {
 
     /// The running pods of the old cluster, for a server of a new cluster, once the state of each
     /// pod is known (`latest`, by uid). `None` before that, and for a server of the same cluster.
+    /// Pods of StatefulSets count also while they start or stop: no second one may begin then.
     pub fn survivors(&self, latest: &BTreeMap<String, ObservedPod>) -> Option<Vec<Survivor>> {
         self.other.as_ref()?;
+        let is_single =
+            |pod: &Object| pod.controller().is_some_and(|c| c.kind.kind == "StatefulSet");
         let pods = self
             .objects
             .values()
-            .filter(|o| o.key().is::<Pod>() && !o.is_terminating() && !static_pod::is_mirror(o));
+            .filter(|o| o.key().is::<Pod>() && !static_pod::is_mirror(o))
+            .filter(|pod| !pod.is_terminating() || is_single(pod));
         let seen = pods.map(|pod| Some((pod, latest.get(pod.uid())?)));
         let seen: Vec<(&Object, &ObservedPod)> = seen.collect::<Option<_>>()?;
-        let running = seen
-            .into_iter()
-            .filter(|(_, seen)| !seen.gone && seen.status.phase.as_deref() == Some("Running"));
+        let running = seen.into_iter().filter(|(pod, seen)| {
+            !seen.gone && (seen.status.phase.as_deref() == Some("Running") || is_single(pod))
+        });
         let mut bytes = 0;
         let survivors = running.map_while(|(pod, seen)| {
             bytes += pod.bytes().len();

@@ -44,6 +44,10 @@ const AWAITED: &str = "node.mainstay.io/awaited-until";
 /// stopped the pods that may exist only once (RFC 3339).
 const FENCED: &str = "node.mainstay.io/fenced-from";
 
+/// The annotation of a node that is back with such a pod, which was not kept: the time until which
+/// the pod may run (RFC 3339).
+const STOPS: &str = "node.mainstay.io/stops-until";
+
 /// The source of the events about survivors.
 const NAME: &str = "survivor-controller";
 
@@ -64,10 +68,11 @@ const NAMED_MAX: usize = 3;
 pub struct Survivors(BTreeMap<NodeName, Vec<Survivor>>);
 
 impl Survivors {
-    /// Stores the survivors that a node's agent reports, without those that have no uid or are
-    /// being deleted. Returns how many remain.
+    /// Stores the survivors that a node's agent reports, without those that have no uid. Of those
+    /// that cannot be kept, only pods that may exist only once matter. Returns how many remain.
     pub fn bring(&mut self, node: &NodeName, mut pods: Vec<Survivor>) -> usize {
-        pods.retain(|s| s.pod.key().is::<Pod>() && !s.pod.uid().is_empty() && !is_ending(s));
+        let matters = |s: &Survivor| !is_ending(s) || pods::is_single(&s.pod);
+        pods.retain(|s| s.pod.key().is::<Pod>() && !s.pod.uid().is_empty() && matters(s));
         let count = pods.len();
         self.0.insert(node.clone(), pods);
         count
@@ -111,6 +116,18 @@ impl Survivors {
     pub(super) fn node_of<'a>(&'a self, view: &'a View, pod: &Key) -> Option<&'a NodeName> {
         let mut homeless = self.homeless(view);
         homeless.find(|(_, survivor)| survivor.pod.key() == pod).map(|(node, _)| node)
+    }
+
+    /// The seconds in which a node has surely stopped its survivors that may exist only once, and
+    /// whose successor could start elsewhere; `None` without such survivors. The node may be cut
+    /// off before it hears that they must stop.
+    fn stop_seconds(&self, view: &View, node: &NodeName) -> Option<i64> {
+        let of_node = self.homeless(view).filter(|(on, _)| *on == node).map(|(_, s)| &s.pod);
+        let is_followed = |pod: &Object| view.pods_on(node).any(|next| next.key() == pod.key());
+        let grace =
+            |pod: &Object| pod.view::<Pod>()?.spec.as_ref()?.termination_grace_period_seconds;
+        let stopping = of_node.filter(|pod| pods::is_single(pod) && !is_followed(pod));
+        stopping.map(|pod| grace(pod).unwrap_or(0).saturating_add(pods::FENCED_SECONDS)).max()
     }
 
     /// The number of survivors of a ReplicaSet for which no waiting pod exists that they could
@@ -159,7 +176,7 @@ impl<'a> Offers<'a> {
     pub(super) fn of(view: &'a View, survivors: &'a Survivors) -> Self {
         let mut by_home: BTreeMap<Key, Vec<_>> = BTreeMap::new();
         for (node, survivor) in survivors.homeless(view) {
-            let good = is_on(view, node, survivor);
+            let good = !is_ending(survivor) && is_on(view, node, survivor);
             if let Some(home) = home(&survivor.pod).filter(|_| good) {
                 by_home.entry(home).or_default().push((node, survivor));
             }
@@ -244,6 +261,9 @@ fn why_not(view: &View, node: &NodeName, survivor: &Survivor) -> String {
     let Some(home) = home(&survivor.pod) else {
         return "pods of Jobs are not kept".to_owned();
     };
+    if is_ending(survivor) {
+        return "it does not run, or was deleted".to_owned();
+    }
     if view.object(&home).is_none() {
         return format!("there is no {home} any more");
     }
@@ -285,7 +305,7 @@ impl Patience {
 /// The time until which the cluster waits for something that a node may still run; `None` for a
 /// node that it does not wait for.
 pub(super) fn waits_until(node: &Object) -> Option<Timestamp> {
-    time_in(node, AWAITED).max(time_in(node, FENCED))
+    [AWAITED, FENCED, STOPS].into_iter().filter_map(|mark| time_in(node, mark)).max()
 }
 
 /// The end of a wait of [`Patience`] on the leader's clock, which somebody may have set since.
@@ -305,6 +325,7 @@ pub(super) fn arrived(node: &Node) -> Node {
     if let Some(annotations) = node.metadata.annotations.as_mut() {
         annotations.remove(AWAITED);
         annotations.remove(FENCED);
+        annotations.remove(STOPS);
     }
     node
 }
@@ -345,7 +366,7 @@ impl Waits {
             let ends = marked(view, annotation).map(|(node, at)| (node, corrected(at, inputs)));
             wait_for(ends, inputs.now)
         };
-        Self { every: wait(AWAITED), single: wait(FENCED) }
+        Self { every: wait(AWAITED), single: wait(FENCED).or_else(|| wait(STOPS)) }
     }
 
     /// The reason why this pod may not be bound to a node yet.
@@ -486,7 +507,7 @@ impl Homecoming {
         if patient && !rested.has_judged(&self.node) {
             return Next::Wait(self.until);
         }
-        let commands = self.arrive(view, survivors);
+        let commands = self.arrive(view, survivors, now);
         if !commands.is_empty() {
             return Next::Propose(commands);
         }
@@ -500,14 +521,19 @@ impl Homecoming {
     }
 
     /// Ends the wait for the node, and records once which survivors were not kept.
-    fn arrive(&mut self, view: &View, survivors: &Survivors) -> Vec<Command> {
+    fn arrive(&mut self, view: &View, survivors: &Survivors, now: Timestamp) -> Vec<Command> {
         let object = view.object(&Key::of::<Node>("", self.node.as_str()));
         let Some((object, node)) = object.and_then(|o| Some((o, o.view::<Node>()?))) else {
             return Vec::new();
         };
         let (mut arrival, mut events) = (Batch::default(), Batch::default());
-        if waits_until(object).is_some() {
-            arrival.update(object, &arrived(node));
+        if time_in(object, AWAITED).or(time_in(object, FENCED)).is_some() {
+            let mut node = arrived(node);
+            if let Some(seconds) = survivors.stop_seconds(view, &self.node) {
+                let until = now.plus_seconds(seconds).to_string();
+                node.metadata.annotations.get_or_insert_default().insert(STOPS.to_owned(), until);
+            }
+            arrival.update(object, &node);
         }
         if !std::mem::replace(&mut self.reported_lost, true) {
             for why in self.lost(view, survivors) {

@@ -125,16 +125,16 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
             explain(object, pod, Wait::new(crate::condition::WAITING, why), inputs.now, &mut plan);
             continue;
         }
-        if let Some(wait) = waits.with(object) {
-            let wait = Wait::new(survivors::WAITING, wait.why.clone());
-            explain(object, pod, wait, inputs.now, &mut plan);
-            continue;
-        }
         // A changed pod of a StatefulSet must not run beside the pod that it replaces. On the same
         // node it starts once that pod has ended.
         if let Some(node) = inputs.survivors.node_of(view, object.key()) {
             cluster.assume(object, node);
             bind(object, node, &mut plan);
+            continue;
+        }
+        if let Some(wait) = waits.with(object) {
+            let wait = Wait::new(survivors::WAITING, wait.why.clone());
+            explain(object, pod, wait, inputs.now, &mut plan);
             continue;
         }
         if let Some(group) = pod_group::group_of(object) {
