@@ -72,7 +72,7 @@ fn run_for(verb: &Verb, hours: f64) -> Result<(), Error> {
             };
             let ended = sim::random(seed, verb.minutes);
             if let Err(failure) = &ended {
-                output::write(script_of(failure).as_bytes())?;
+                output::write(script_of(failure, end).as_bytes())?;
             }
             let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
             match ended {
@@ -102,10 +102,10 @@ fn run_for(verb: &Verb, hours: f64) -> Result<(), Error> {
     }
 }
 
-/// A failure as a script that `tests/scripts` can keep.
-fn script_of(failure: &Failure) -> String {
+/// A failure as a script that `tests/scripts` can keep. It is made shorter until `end` at most.
+fn script_of(failure: &Failure, end: Instant) -> String {
     let what = failure.what.replace('\n', "\n# ");
-    let begun = Instant::now();
-    let script = failure.shortened(|| begun.elapsed() < SHORTEN_MAX);
+    let until = end.min(Instant::now() + SHORTEN_MAX);
+    let script = failure.shortened(|| Instant::now() < until);
     format!("# seed {}: {what}\n{script}\n", failure.seed)
 }
