@@ -62,18 +62,17 @@ pub(super) fn warn(info: &KindInfo, value: &Value, check: &mut Check) {
 
 pub(super) const TEXT: &str = "accepted but not acted on yet";
 
+/// The reason why a pod gets no devices, and no volumes of other sources.
+const NO_DRIVERS: &str = "needs a driver of the kubelet, which Docker does not have";
+
 fn pod(spec: &Value, at: &str, check: &mut Check) {
-    let has_inits = spec.get("initContainers").is_some();
-    for path in &POD {
-        find(spec, path, at.to_owned(), check);
-        if has_inits && let Some(of_init) = path.strip_prefix("containers") {
-            find(spec, &format!("initContainers{of_init}"), at.to_owned(), check);
-        }
+    for field in POD.iter().filter(|field| spec.get(field).is_some()) {
+        check.warn(format!("{at}.{field}"), format!("{NO_DRIVERS}: {TEXT}"));
     }
     for (i, volume) in spec["volumes"].as_array().into_iter().flatten().enumerate() {
         let other = volume.as_object().into_iter().flatten().map(|(key, _)| key);
         for source in other.filter(|k| !VOLUMES_ACTED_ON.contains(&k.as_str())) {
-            check.warn(format!("{at}.volumes[{i}].{source}"), TEXT);
+            check.warn(format!("{at}.volumes[{i}].{source}"), format!("{NO_DRIVERS}: {TEXT}"));
         }
     }
 }

@@ -498,7 +498,8 @@ fn fields_that_are_not_acted_on_give_a_warning_by_name() {
         let admitted = admit(value.clone(), Strictness::Strict).unwrap();
         admitted.warnings.iter().map(ToString::to_string).collect::<Vec<String>>()
     };
-    let text = "spec.template.spec.resourceClaims: accepted but not acted on yet";
+    let text = "spec.template.spec.resourceClaims: needs a driver of the kubelet, which Docker \
+                does not have: accepted but not acted on yet";
     assert_eq!(warned(&value), [text]);
 }
 
