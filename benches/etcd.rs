@@ -42,11 +42,7 @@ pub(crate) fn run() -> Result<()> {
             our_rates.push(rate(ours.members()).await?);
             their_rates.push(rate(theirs.members()).await?);
         }
-        let (our_rate, their_rate) = (common::median(&our_rates), common::median(&their_rates));
-        let ratio = our_rate / their_rate;
-        let result = if ratio >= 2.0 { "reached" } else { "NOT reached" };
-        eprintln!("writes a second: {our_rate:.0}, etcd {their_rate:.0}");
-        eprintln!("ratio {ratio:.2} (at least 2: {result})");
+        common::compare_rates(("writes a second", &our_rates), ("etcd", &their_rates), 2.0);
         let (mut our_gaps, mut their_gaps) = (vec![], vec![]);
         for _ in 0..KILLS {
             our_gaps.push(gap(&mut ours).await?);
@@ -68,9 +64,9 @@ enum Member {
 trait Members {
     fn members(&self) -> [Member; 3];
 
-    /// Kills a member and starts it again with what it stored.
     fn kill(&mut self, at: usize) -> Result<()>;
 
+    /// Starts a member again with what it stored.
     fn revive(&mut self, at: usize) -> Result<()>;
 }
 

@@ -33,9 +33,9 @@ use crate::common::{
 /// Clients, each of which sends the next request as soon as it has an answer.
 const CLIENTS: usize = 32;
 /// Pairs of runs, one run through each proxy.
-const PAIRS: usize = 5;
+const PAIRS: usize = 15;
 /// How long a run takes.
-const RUN: Duration = Duration::from_secs(4);
+const RUN: Duration = Duration::from_secs(1);
 /// Bytes in the body of an answer.
 const BODY_BYTES: usize = 1024;
 /// The file in which the proxy finds the address of the backend.
@@ -62,10 +62,9 @@ pub(crate) fn run() -> Result<()> {
         their_p99.push(p99);
         rates.1.push(rate);
     }
-    let (ours_rate, their_rate) = (common::median(&rates.0), common::median(&rates.1));
-    eprintln!("requests a second: {ours_rate:.0}, nginx {their_rate:.0}");
+    common::compare_rates(("requests a second", &rates.0), ("nginx", &rates.1), 0.9);
     eprintln!("memory: {:.0} MiB", ours.memory_mib("VmRSS"));
-    common::compare(("99th percentile", &our_p99), ("nginx", &their_p99), 2.0);
+    common::compare(("99th percentile", &our_p99), ("nginx", &their_p99), 1.2);
     Ok(())
 }
 
@@ -199,6 +198,9 @@ impl Nginx {
                    proxy_set_header X-Real-IP $remote_addr;
                    proxy_set_header X-Forwarded-For $remote_addr;
                    proxy_set_header X-Forwarded-Proto $scheme;
+                   proxy_set_header X-Forwarded-Scheme $scheme;
+                   proxy_set_header X-Forwarded-Host $http_host;
+                   proxy_set_header X-Forwarded-Port $server_port;
                  }}
                }}
              }}"

@@ -9,6 +9,7 @@ mod common;
 mod dns;
 mod etcd;
 mod folders;
+mod growth;
 mod idle;
 mod ingress;
 mod list;
@@ -44,12 +45,13 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 23] = [
+const ALL: [(&str, Run); 24] = [
     ("admission", admission::run),
     ("bump", folders::bumped),
     ("dns", dns::run),
     ("etcd", etcd::run),
     ("folders", folders::run),
+    ("growth", growth::run),
     ("idle", idle::run),
     ("ingress", ingress::run),
     ("list", list::run),

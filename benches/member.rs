@@ -81,7 +81,7 @@ pub(crate) async fn part(dir: &Path) -> Result<()> {
         let node = node.clone();
         async move {
             match word.split(' ').collect::<Vec<_>>()[..] {
-                ["add", id, address] => drop(node.add(id.parse()?, address, None).await?),
+                ["add", id, address] => node.add(id.parse()?, address, None).await?,
                 _ => node.init_single().await?,
             }
             Ok("done".to_owned())

@@ -1,5 +1,5 @@
-//! The time from a ready endpoint until it is reached from every node, among 1,000 Services: through
-//! the API, the log, the sessions and the rules of a real cluster. Run as root with
+//! The time from a ready endpoint until it is reached from every node, among 1,000 Services:
+//! through the API, the log, the sessions and the rules of a real cluster. Run as root with
 //! `cargo bench -- reach`.
 
 use std::{

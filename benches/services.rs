@@ -99,11 +99,9 @@ async fn change_of_chain() -> Result<()> {
 
 async fn change_and_connect() -> Result<()> {
     let plain = Cluster::new("plain")?;
-    plain.serve()?;
     let mut few = vec![];
     for count in COUNTS {
         let space = Cluster::new("many")?;
-        space.serve()?;
         let mut nftables = Nftables::new(space.0.netns(), Family::Ipv4);
         let (facts, mut renderer) = (facts(ProxyMode::Nftables)?, Renderer::default());
         let mut objects = objects(count)?;
@@ -194,22 +192,19 @@ impl Cluster {
         Ok(Self(space))
     }
 
-    /// Starts the server at the endpoint.
-    fn serve(&self) -> Result<()> {
-        let listener = self.0.inside(|| TcpListener::bind(ENDPOINT))??;
-        std::thread::spawn(move || listener.incoming().for_each(drop));
-        Ok(())
-    }
-
     /// The time of [`CONNECTIONS`] connections.
     fn connect(&self, to: SocketAddrV4) -> Result<f64> {
         let connect = || {
+            // Another thread would fall behind, and a full queue costs the caller a second.
+            let listener = TcpListener::bind(ENDPOINT)?;
             let (begun, reset) = (Instant::now(), linger { l_onoff: 1, l_linger: 0 });
             for _ in 0..CONNECTIONS {
                 let stream = TcpStream::connect(to)?;
                 // A connection that is closed in order keeps its port for a minute, and later ones
                 // meet it.
                 setsockopt(&stream, Linger, &reset)?;
+                let accepted = listener.accept()?;
+                drop((stream, accepted));
             }
             std::io::Result::Ok(ms(begun.elapsed()))
         };

@@ -62,6 +62,15 @@ pub(crate) fn compare(ours: (&str, &[f64]), theirs: (&str, &[f64]), most: f64) {
     eprintln!("{:48} {ratio:.2} (at most {most}: {result})\n", "ratio, median of the pairs");
 }
 
+/// Prints the medians of two rates, and the median ratio of their pairs.
+pub(crate) fn compare_rates(ours: (&str, &[f64]), theirs: (&str, &[f64]), least: f64) {
+    let ratios: Vec<f64> = ours.1.iter().zip(theirs.1).map(|(a, b)| a / b).collect();
+    let ratio = median(&ratios);
+    let result = if ratio >= least { "reached" } else { "NOT reached" };
+    eprintln!("{}: {:.0}, {} {:.0}", ours.0, median(ours.1), theirs.0, median(theirs.1));
+    eprintln!("ratio, median of the pairs: {ratio:.2} (at least {least}: {result})\n");
+}
+
 /// A program of the search path; `None` where it is not installed.
 pub(crate) fn program(name: &str) -> Option<PathBuf> {
     let folders = std::env::var_os("PATH")?;

@@ -9,8 +9,9 @@ use hyper::{
 use node::ingress::{Header, HeaderChanges};
 
 /// Headers for one connection only (RFC 9110, 7.6.1), and `Expect`, which the proxy answers itself.
-const BETWEEN_NEIGHBOURS: [HeaderName; 7] = [
+static BETWEEN_NEIGHBOURS: [HeaderName; 8] = [
     CONNECTION,
+    TE,
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
     HeaderName::from_static("transfer-encoding"),
@@ -36,10 +37,13 @@ fn names(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 
 /// Removes the headers for one connection only.
 pub(super) fn strip(headers: &mut HeaderMap) {
+    if !headers.keys().any(|name| BETWEEN_NEIGHBOURS.contains(name)) {
+        return;
+    }
     let named: Vec<HeaderName> = names(headers).filter_map(|name| name.parse().ok()).collect();
     let has_trailers =
         headers.get_all(TE).iter().any(|te| te.to_str().is_ok_and(|te| te.contains("trailers")));
-    for name in BETWEEN_NEIGHBOURS.iter().chain(&named).chain([&TE]) {
+    for name in BETWEEN_NEIGHBOURS.iter().chain(&named) {
         headers.remove(name);
     }
     // gRPC refuses requests without this header.
@@ -74,16 +78,16 @@ pub(super) fn prepare(headers: &mut HeaderMap, host: &HeaderValue, caller: &Call
     strip(headers);
     let CallerHeaders { address, port, scheme } = caller;
     let added = [
-        ("x-forwarded-for", address),
-        ("x-real-ip", address),
-        ("x-forwarded-proto", scheme),
-        ("x-forwarded-scheme", scheme),
-        ("x-forwarded-host", host),
-        ("x-forwarded-port", port),
+        (const { HeaderName::from_static("x-forwarded-for") }, address),
+        (const { HeaderName::from_static("x-real-ip") }, address),
+        (const { HeaderName::from_static("x-forwarded-proto") }, scheme),
+        (const { HeaderName::from_static("x-forwarded-scheme") }, scheme),
+        (const { HeaderName::from_static("x-forwarded-host") }, host),
+        (const { HeaderName::from_static("x-forwarded-port") }, port),
     ];
     headers.reserve(added.len() + 1);
     for (name, value) in added {
-        headers.insert(HeaderName::from_static(name), value.clone());
+        headers.insert(name, value.clone());
     }
     headers.insert(HOST, host.clone());
 }

@@ -241,7 +241,8 @@ impl Pool {
         if let Some(connection) = self.waiting(endpoint) {
             return Ok(lease(connection, true));
         }
-        let connected = timeout(connect_max, self.connect(endpoint)).await;
+        // In a box, or each request would carry the kilobytes that a handshake needs.
+        let connected = Box::pin(timeout(connect_max, self.connect(endpoint))).await;
         let connected = connected.unwrap_or_else(|_| Err("no answer in time".to_owned()));
         match &connected {
             Ok(Sender::Http2(requests)) => {

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use model::Timestamp;
 
-/// Least time between the starts of two programmings. A rolling update changes endpoints many times
-/// a second; 200 ms keeps the cost at a few per cent of a core and the delay too short for users to
-/// notice. The first change is programmed at once.
+/// Least average time between two programmings. A rolling update changes endpoints many times a
+/// second; 200 ms keeps the cost at a few per cent of a core.
 const PROGRAM_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Seconds that a quiet proxy saves up: the first changes after it are programmed without a pause.
+const BURST_SECONDS: i64 = 2;
 
 /// Time between two checks of the host, and so the longest time until a flush by hand is repaired.
 /// A check costs about 50 ms of CPU.
@@ -65,10 +67,10 @@ impl Pace {
     /// Records the end of a programming.
     pub(super) fn programmed(&mut self, done: bool, now: Timestamp) {
         self.waiting = !done;
-        self.program_at = now + PROGRAM_INTERVAL;
+        self.program_at = self.program_at.max(now.plus_seconds(-BURST_SECONDS)) + PROGRAM_INTERVAL;
         self.failures = if done { 0 } else { self.failures.saturating_add(1) };
         let doubled = RETRY_MIN.saturating_mul(1 << self.failures.saturating_sub(1).min(8));
-        self.retry_at = now + if done { PROGRAM_INTERVAL } else { doubled.min(RETRY_MAX) };
+        self.retry_at = if done { self.program_at } else { now + doubled.min(RETRY_MAX) };
     }
 
     /// Records the end of a check.
@@ -117,11 +119,22 @@ mod tests {
         pace.wanted();
         pace.wanted();
         assert_eq!(pace.due(ms(11)), None);
-        assert_eq!(pace.wake_at(), ms(210));
+        assert_eq!(pace.wake_at(), ms(200));
         assert_eq!(pace.due(ms(210)), Some(Work::Program));
         pace.programmed(true, ms(220));
         assert_eq!(pace.due(ms(9_000)), None);
         assert_eq!(pace.due(ms(10_005)), Some(Work::Check));
+    }
+
+    #[test]
+    fn after_a_quiet_time_some_changes_need_not_wait() {
+        let mut pace = Pace::default();
+        pace.checked(ms(0));
+        let at_once = std::iter::from_fn(|| {
+            pace.wanted();
+            pace.due(ms(9_000)).map(|_| pace.programmed(true, ms(9_000)))
+        });
+        assert_eq!((at_once.take(100).count(), pace.wake_at()), (11, ms(9_200)));
     }
 
     /// The host must accept packets to pods before the first rule sends any to them.
@@ -147,7 +160,7 @@ mod tests {
         assert_eq!(waits, [1_000, 2_000, 4_000, 8_000, 15_000, 15_000]);
         assert_eq!(pace.due(ms(999)), None);
         pace.wanted();
-        assert_eq!(pace.due(ms(200)), Some(Work::Program));
+        assert_eq!(pace.due(ms(1_200)), Some(Work::Program));
     }
 
     #[test]
