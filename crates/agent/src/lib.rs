@@ -61,6 +61,7 @@ use std::{
 
 use axum::Router;
 use bollard::Docker;
+use futures_util::future::BoxFuture;
 use k8s_openapi::api::{
     core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus, Service},
     discovery::v1::EndpointSlice,
@@ -267,7 +268,18 @@ impl Agent {
     /// Starts the agent of a node whose keys (`node.crt`, `node.key`, `ca.crt`) are in `dir`/pki.
     /// Waits for Docker. `pages` creates the metrics pages that the agent serves at its port to
     /// readers with the right to read them.
-    pub async fn start(
+    ///
+    /// Behind a box, the agent is compiled once, in this room, and not by each caller.
+    #[inline(never)]
+    pub fn start(
+        options: Options,
+        pages: fn(&Vitals) -> Router,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::open(options, pages, stop))
+    }
+
+    async fn open(
         options: Options,
         pages: fn(&Vitals) -> Router,
         stop: CancellationToken,

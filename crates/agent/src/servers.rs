@@ -72,9 +72,8 @@ impl Servers {
                 },
             },
         });
-        let odd = |e: serde_json::Error| Error::Refused(format!("the answer is not a token: {e}"));
-        let answer: TokenRequest =
-            serde_json::from_value(self.post(&path, &body).await?).map_err(odd)?;
+        let odd = |e: model::ReadError| Error::Refused(format!("the answer is not a token: {e}"));
+        let answer: TokenRequest = model::read(&self.post(&path, &body).await?).map_err(odd)?;
         let status = answer.status.unwrap_or_default();
         let token = status.token.zip(status.expiration_timestamp);
         let (text, expires) =

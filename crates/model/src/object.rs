@@ -138,14 +138,24 @@ impl Object {
 
     /// Makes an object from a JSON value.
     pub fn from_value(value: &Value) -> Result<Self, ObjectError> {
-        let head: Head = read(value)?;
+        Self::with_head(read(value)?, serde_json::to_vec(value)?.into())
+    }
+
+    /// Makes a [`lean`](Self::lean) object from the [`bytes`](Self::bytes) of an earlier one. Only
+    /// the metadata are decoded.
+    pub fn from_canonical(json: &str) -> Result<Self, ObjectError> {
+        // `read` takes some times that the decoder of text refuses.
+        let head = serde_json::from_str(json).or_else(|_| read_slice(json.as_bytes()))?;
+        Ok(Self::with_head(head, json.as_bytes().into())?.lean())
+    }
+
+    fn with_head(head: Head, bytes: Arc<[u8]>) -> Result<Self, ObjectError> {
         let api_version = head.api_version.ok_or(ObjectError::Missing("apiVersion"))?;
         let kind = head.kind.ok_or(ObjectError::Missing("kind"))?;
         let meta = head.metadata.ok_or(ObjectError::Missing("metadata"))?;
         let name = meta.name.as_deref().ok_or(ObjectError::Missing("metadata.name"))?;
         let namespace = meta.namespace.as_deref().unwrap_or_default();
         let key = Key::new(GroupKind::from_api_version(&api_version, &kind), namespace, name);
-        let bytes = serde_json::to_vec(value)?.into();
         let revision = meta.resource_version.as_deref().and_then(|text| text.parse().ok());
         Ok(Self(Arc::new(Inner {
             key,
@@ -204,6 +214,7 @@ impl Object {
     }
 
     /// Makes an object from a typed one, which must have a name.
+    #[inline(never)]
     pub fn of<T>(typed: &T) -> Result<Self, ObjectError>
     where
         T: Metadata<Ty = ObjectMeta> + Serialize,
@@ -300,7 +311,7 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
-        self.decoded(|| read_slice(&self.0.bytes))
+        self.decoded(None)
     }
 
     /// As [`view`](Self::view), for a caller that made the object from `value` and still has the
@@ -309,7 +320,7 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
-        self.decoded(|| read(value))
+        self.decoded(Some(value))
     }
 
     /// As [`view`](Self::view), for one read of many objects: the decoded view is not kept.
@@ -332,13 +343,16 @@ impl Object {
         gist.downcast_ref()
     }
 
-    fn decoded<T>(&self, decode: impl FnOnce() -> Result<T, ReadError>) -> Option<&T>
+    /// Never inlined, so that rooms share it (see `reading`).
+    #[inline(never)]
+    fn decoded<T>(&self, value: Option<&Value>) -> Option<&T>
     where
-        T: Metadata<Ty = ObjectMeta> + Send + Sync + 'static,
+        T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
         if !self.0.key.is::<T>() {
             return None;
         }
+        let decode = || value.map_or_else(|| read_slice::<T>(&self.0.bytes), read);
         let boxed = || decode().ok().map(|typed| Box::new(typed) as Box<dyn TypedView>);
         let typed: &dyn Any = self.0.typed.get_or_init(boxed).as_deref()?;
         typed.downcast_ref()

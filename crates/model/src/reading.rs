@@ -4,6 +4,9 @@
 //! of types. So all formats are decoded here from JSON values: a value is read once, unknown fields
 //! are reported at the same time, and an error has its position. For the same reason, functions
 //! that are generic over the type do as little as possible themselves.
+//!
+//! An optimised build compiles a generic function again in each room that calls it, unless the
+//! function is never inlined: then rooms share the decoders that `kinds` has.
 
 use std::fmt;
 
@@ -96,6 +99,7 @@ pub fn read<T: DeserializeOwned>(value: &Value) -> Result<T, ReadError> {
 }
 
 /// As [`read`], and calls `unknown` for each field that the type does not have.
+#[inline(never)]
 pub fn read_noting<T: DeserializeOwned>(
     value: &Value,
     unknown: &mut dyn FnMut(&FieldPath<'_>),
@@ -208,6 +212,7 @@ impl<'de> Deserializer<'de> for Reader<'de, '_> {
     }
 
     /// A required time may also be missing.
+    #[inline(never)]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,

@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -34,7 +35,18 @@ impl<M: Machine> Node<M> {
     /// A new directory belongs to no cluster: call [`Node::init_single`] on the first server, and
     /// [`Node::add`] on the leader for every other server. The caller passes the streams that other
     /// servers open to [`Node::serve`].
-    pub async fn start(config: Config, machine: M, dial: Arc<dyn Dial>) -> Result<Self, Error> {
+    ///
+    /// Behind a box and never inlined, openraft is compiled once for a machine, not by each caller.
+    #[inline(never)]
+    pub fn start(
+        config: Config,
+        machine: M,
+        dial: Arc<dyn Dial>,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, Error>> + Send>> {
+        Box::pin(Self::open(config, machine, dial))
+    }
+
+    async fn open(config: Config, machine: M, dial: Arc<dyn Dial>) -> Result<Self, Error> {
         let mut raft_config = config.check()?;
         let at = format!("make {}", config.dir.display());
         private_dir(&config.dir).map_err(Error::io(at))?;

@@ -79,6 +79,7 @@ use config::{
     ServerConfig, SourceConfig, TimingConfig, WritesConfig,
 };
 use follow::SourceImporter;
+use futures_util::future::BoxFuture;
 use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
 use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
 use model::{CommitId, text};
@@ -185,11 +186,19 @@ pub struct Setup {
 impl Server {
     /// Starts the server whose keys and log are in `dir`. If the log has no cluster yet, `setup`
     /// creates one.
-    pub async fn start(
-        dir: &Path,
-        config: &ServerConfig,
+    ///
+    /// The body of an `async fn` is compiled where it is awaited, with all that it awaits. Behind a
+    /// box, the server is compiled once, in this room.
+    #[inline(never)]
+    pub fn start<'a>(
+        dir: &'a Path,
+        config: &'a ServerConfig,
         setup: Option<Setup>,
-    ) -> Result<Self, Error> {
+    ) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(Self::open(dir, config, setup))
+    }
+
+    async fn open(dir: &Path, config: &ServerConfig, setup: Option<Setup>) -> Result<Self, Error> {
         resume::finish(dir)?;
         let keys = KeyFiles::new(dir.join(PKI));
         let host = config.advertise.map(|address| address.ip().to_string());

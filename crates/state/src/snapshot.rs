@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{Key, MAIN_SOURCE, Object, RequestId, Revision, Timestamp};
+use model::{Key, MAIN_SOURCE, Object, ObjectError, RequestId, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use smol_str::SmolStr;
 
 use super::{
@@ -33,7 +34,20 @@ struct Snapshot {
     origins: Vec<(Key, Arc<Origin>)>,
     requests: Vec<(RequestId, Vec<Outcome>)>,
     staged: Vec<Adopt>,
-    objects: Vec<Object>,
+    objects: Vec<StoredObject>,
+}
+
+/// An object whose bytes are taken as they are: decoding them would take most of a server's start.
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "Box<RawValue>")]
+struct StoredObject(Object);
+
+impl TryFrom<Box<RawValue>> for StoredObject {
+    type Error = ObjectError;
+
+    fn try_from(json: Box<RawValue>) -> Result<Self, ObjectError> {
+        Object::from_canonical(json.get()).map(Self)
+    }
 }
 
 impl State {
@@ -56,7 +70,7 @@ impl State {
                 .filter_map(|id| Some((*id, self.requests.get(id)?.clone())))
                 .collect(),
             staged: self.staged.clone(),
-            objects: view.objects.values().cloned().collect(),
+            objects: view.objects.values().cloned().map(StoredObject).collect(),
         };
         // A buffer that grows by doubling would need three times the memory for a moment.
         let mut bytes = Vec::with_capacity(usize::try_from(view.bytes()).unwrap_or_default());
@@ -81,7 +95,7 @@ impl State {
             origins: snapshot.origins.into_iter().collect(),
             ..View::default()
         };
-        for object in snapshot.objects {
+        for StoredObject(object) in snapshot.objects {
             view.index(&object);
             view.objects.insert(object.key().clone(), object.lean());
         }

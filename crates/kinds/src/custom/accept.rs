@@ -60,7 +60,7 @@ pub fn accept_names<'a>(
     others: impl Iterator<Item = &'a CustomResourceDefinition>,
     at: Timestamp,
 ) {
-    let Ok(definition) = serde_json::from_value::<CustomResourceDefinition>(value.clone()) else {
+    let Ok(definition) = model::read::<CustomResourceDefinition>(value) else {
         return;
     };
     let name = definition.metadata.name.as_deref().unwrap_or_default();

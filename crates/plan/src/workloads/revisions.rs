@@ -99,7 +99,7 @@ fn has(revision: &ControllerRevision, data: &Value, template: &PodTemplateSpec) 
 }
 
 fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
-    serde_json::from_value(revision.data.0["spec"]["template"].clone()).ok()
+    model::read(&revision.data.0["spec"]["template"]).ok()
 }
 
 fn make(owner: &Owner<'_>, data: Value, revision: i64) -> ControllerRevision {

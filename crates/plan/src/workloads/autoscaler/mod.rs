@@ -144,7 +144,7 @@ impl<'a> Workload<'a> {
         let object = view.object(&key).ok_or_else(|| format!("{key} not found"))?;
         let value = object.value();
         let spec = &value["spec"];
-        let selector = serde_json::from_value::<LabelSelector>(spec["selector"].clone()).ok();
+        let selector = model::read::<LabelSelector>(&spec["selector"]).ok();
         let selector = selector.and_then(|selector| Selector::from_label_selector(&selector).ok());
         let selector = selector.filter(|_| spec["template"].is_object());
         let selector = selector.ok_or_else(|| format!("{key} has no number of pods"))?;
@@ -280,7 +280,7 @@ impl Look<'_> {
             metrics.map(|metric| (metric, self.measure(metric, workload))).collect();
         let seen = found.iter().filter_map(|(metric, found)| {
             let current = found.as_ref().ok()?.current.clone();
-            serde_json::from_value(as_seen(metric, &current)?).ok()
+            model::read(&as_seen(metric, &current)?).ok()
         });
         status.current_metrics = Some(seen.collect()).filter(|all: &Vec<_>| !all.is_empty());
         let best = found.iter().filter_map(|(_, found)| found.as_ref().ok());
