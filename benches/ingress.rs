@@ -14,7 +14,7 @@ use http_body_util::Full;
 use hyper::{Response, body::Bytes, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay::{
-    agent::ingress::{Addresses, Ingress, PortState},
+    ingress::{Addresses, Ingress, PortState},
     model::{Key, Object},
     node::ingress::Routes,
 };

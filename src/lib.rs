@@ -35,6 +35,7 @@ pub use api;
 pub use node;
 
 pub use agent;
+pub use ingress;
 
 pub use sim;
 

@@ -385,7 +385,7 @@ fn options(dir: &Path, config: &AgentConfig, address: IpAddr) -> Result<agent::O
         labels: config.labels.clone(),
         static_pods: config.static_pods.clone(),
         upkeep: upkeep(config).map_err(Error::yours)?,
-        ingress: config.ingress.enabled.then_some(agent::ingress::Addresses {
+        ingress: config.ingress.enabled.then_some(ingress::Addresses {
             http: config.ingress.http,
             https: config.ingress.https,
         }),

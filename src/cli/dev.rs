@@ -21,15 +21,13 @@ use super::{
     server_pages,
 };
 use crate::{
-    agent::{
-        self, Agent,
-        ingress::{self, PortState},
-    },
+    agent::{self, Agent},
     config::{
         AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
         SourceConfig, WritesConfig,
     },
     git,
+    ingress::{self, PortState},
     model::NodeName,
     node::{dns::Resolvers, paths::Tunnel, pressure::Signal, rules::ProxyMode},
     server::{OWN_BRANCH, PKI, Server, Setup, node_leaf_of, own_branch, server_leaf},

@@ -5,7 +5,7 @@ use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberI
 use super::part_logs::ByPart;
 
 /// The rooms that log, by the names in their log lines.
-const ROOMS: [&str; 5] = ["agent", "api", "git", "raft", "server"];
+const ROOMS: [&str; 6] = ["agent", "api", "git", "ingress", "raft", "server"];
 
 /// The default filter. openraft warns several times a second of each heartbeat without an answer;
 /// `raft` reports the silent server once.

@@ -39,11 +39,11 @@ const MODULES: [(&str, &str); 17] = [
     ("agent::proxy", "kube-proxy"),
     ("agent::balancer", "kube-proxy"),
     ("agent::conntrack", "kube-proxy"),
-    ("agent::ingress", "kube-proxy"),
     ("agent::iptables", "kube-proxy"),
     ("agent::network", "kube-proxy"),
     ("agent::nftables", "kube-proxy"),
     ("agent::routes", "kube-proxy"),
+    ("ingress", "kube-proxy"),
     // Kubernetes has no pod for the agent's other work.
     ("agent", ""),
     ("api", "kube-apiserver"),

@@ -10,9 +10,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use authority::Authority;
 use k8s_openapi::api::core::v1::{Event, Secret};
 use mainstay::{
-    agent::ingress::{Addresses, Ingress, PortState},
     config::{AcmeConfig, NetworkConfig, ServerConfig, SourceConfig},
-    git, kinds,
+    git,
+    ingress::{Addresses, Ingress, PortState},
+    kinds,
     model::{Key, NodeName, Object, Timestamp},
     node::ingress::Routes,
     plan::cluster::assign::objects_for,

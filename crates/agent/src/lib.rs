@@ -25,7 +25,6 @@ pub mod facts;
 mod failpoint;
 mod grpc;
 pub mod image;
-pub mod ingress;
 pub mod iptables;
 pub mod network;
 pub mod nftables;
@@ -62,6 +61,7 @@ use std::{
 use axum::Router;
 use bollard::Docker;
 use futures_util::future::BoxFuture;
+use ingress::Ingress;
 use k8s_openapi::api::{
     core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus, Service},
     discovery::v1::EndpointSlice,
@@ -102,7 +102,6 @@ use self::{
     docker::Machine,
     driver::{Observation, PodsHandle},
     facts::MachineFacts,
-    ingress::Ingress,
     network::Network,
     proxy::Proxy,
     reach::Reach,

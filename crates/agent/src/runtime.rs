@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::stream::BoxStream;
+pub use ingress::stream::Duplex;
 use node::{
     Assignment,
     credentials::{Credential, CredentialNeed},
@@ -17,7 +18,6 @@ use node::{
     resources::Limits,
     streams::{Command, Size, log::Filter},
 };
-use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The options of a request for a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,11 +34,6 @@ pub struct LogOptions {
 
 /// A part of a log.
 pub type LogStream = BoxStream<'static, Result<hyper::body::Bytes, Error>>;
-
-/// Both directions of a connection, over any transport.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Duplex for T {}
 
 /// A connection to a process or a port on the machine. Shutting down the writing side ends the
 /// input of the other end, and leaves the reading side open.

@@ -21,6 +21,7 @@ use bollard::{
     query_parameters::StatsOptionsBuilder,
 };
 use futures_util::StreamExt;
+use ingress::{Counts, Series};
 use k8s_openapi::api::core::v1::PodStatus;
 use model::Timestamp;
 use node::{
@@ -38,7 +39,6 @@ use super::{
     conntrack::TableSize,
     dns,
     facts::MachineFacts,
-    ingress::{Counts, Series},
     traffic::{self, Traffic},
 };
 

@@ -11,8 +11,7 @@ use tokio::{
 };
 
 use super::{
-    CHUNK_BYTES,
-    activity::Activity,
+    Activity, CHUNK_BYTES,
     spdy::{Answers, Connection, Hangup, Stream},
 };
 use crate::runtime::{Duplex, Runtime, Wire};

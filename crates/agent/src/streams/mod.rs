@@ -9,7 +9,6 @@
 //! Each stream has a few buffers of [`CHUNK_BYTES`] for each channel. When a reader stops reading,
 //! the writer is stopped too, and no more bytes are buffered.
 
-mod activity;
 mod command;
 mod forward;
 mod routes;
@@ -19,17 +18,11 @@ mod websocket;
 
 use std::time::Duration;
 
+use ingress::stream::{Activity, CHUNK_BYTES};
 pub use routes::router;
-pub(crate) use tunnel::relay;
 
 /// Most open streams on a node; each has at most a few hundred KiB of buffers.
 pub const STREAMS_MAX: usize = 256;
-
-/// Time without any bytes after which a stream is closed (the kubelet's limit).
-pub const IDLE_MAX: Duration = Duration::from_secs(4 * 60 * 60);
-
-/// Most bytes of one read from a process or a port.
-const CHUNK_BYTES: usize = 32 << 10;
 
 /// Pieces that wait for a slow reader, for each channel and direction.
 const PIECES_MAX: usize = 4;

@@ -192,7 +192,7 @@ async fn dial<R: Runtime>(
     tokio::spawn(async move {
         let _slot = slot;
         if let Ok(io) = upgrade.await {
-            tunnel::relay(TokioIo::new(io), wire).await;
+            ingress::stream::relay(TokioIo::new(io), wire).await;
         }
     });
     Ok(switching(DIAL, None))

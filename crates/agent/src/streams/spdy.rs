@@ -20,8 +20,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CHUNK_BYTES, LINGER, OPENING_MAX, PIECES_MAX,
-    activity::Activity,
+    Activity, CHUNK_BYTES, LINGER, OPENING_MAX, PIECES_MAX,
     command::{self, Job, Out},
 };
 use crate::runtime::{Duplex, Runtime};
@@ -103,7 +102,7 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn start(io: impl Duplex) -> Self {
         let (from, to) = tokio::io::split(io);
-        let activity = Arc::new(Activity::new());
+        let activity = Arc::new(Activity::default());
         let (opened, streams) = mpsc::channel(OPENED_MAX);
         let (sender, answers) = mpsc::channel(ANSWERS_MAX);
         let answering = Answers(sender);

@@ -6,16 +6,13 @@ use axum::extract::ws::{Message, WebSocket};
 use futures_util::{SinkExt, StreamExt};
 use rustls::pki_types::ServerName;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream},
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
     net::TcpStream,
     time::timeout,
 };
 
-use super::{CHUNK_BYTES, activity::Activity, websocket};
-use crate::{
-    docker, prober,
-    runtime::{Duplex, Wire},
-};
+use super::{CHUNK_BYTES, websocket};
+use crate::{docker, runtime::Wire};
 
 /// Longest time for a connection to a pod, with its handshake.
 const CONNECT: std::time::Duration = std::time::Duration::from_secs(10);
@@ -70,41 +67,9 @@ pub(super) async fn dial(ip: IpAddr, port: u16, tls: bool) -> Result<Wire, Strin
             return Ok(Box::new(stream) as Wire);
         }
         let name = ServerName::from(ip);
-        let stream = prober::connector()?.connect(name, stream).await.map_err(|e| failed(&e))?;
+        let stream =
+            ingress::pod_connector()?.connect(name, stream).await.map_err(|e| failed(&e))?;
         Ok(Box::new(stream) as Wire)
     };
     timeout(CONNECT, connecting).await.unwrap_or_else(|_| Err(failed(&"i/o timeout")))
-}
-
-/// Copies bytes in both directions until both ends have closed, or the stream is idle for too long.
-pub(crate) async fn relay(client: impl Duplex, pod: Wire) {
-    let activity = Activity::new();
-    let (client_from, client_to) = tokio::io::split(client);
-    let (pod_from, pod_to) = tokio::io::split(pod);
-    let both = async {
-        tokio::try_join!(copy(client_from, pod_to, &activity), copy(pod_from, client_to, &activity))
-    };
-    tokio::select! {
-        copied = both => if let Err(error) = copied {
-            tracing::debug!(event = "connection ended", %error);
-        },
-        () = activity.idle() => {}
-    }
-}
-
-async fn copy(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    activity: &Activity,
-) -> std::io::Result<()> {
-    let mut buffer = vec![0; CHUNK_BYTES];
-    loop {
-        let read = from.read(&mut buffer).await?;
-        if read == 0 {
-            return to.shutdown().await;
-        }
-        activity.touch();
-        to.write_all(&buffer[..read]).await?;
-        to.flush().await?;
-    }
 }

@@ -12,8 +12,7 @@ use node::streams::channels::{ClientMessage, Commands, Packing, Ports};
 use tokio::{sync::mpsc, task::JoinSet, time::timeout};
 
 use super::{
-    LINGER, PIECES_MAX,
-    activity::Activity,
+    Activity, LINGER, PIECES_MAX,
     command::{self, Ends, Job, Out},
     forward::{self, Target},
 };
@@ -34,7 +33,7 @@ pub(super) async fn command<R: Runtime>(
 ) {
     let (mut sink, mut source) = socket.split();
     let (client, Ends { stdin, sizes, mut out }) = command::client();
-    let activity = Activity::new();
+    let activity = Activity::default();
     let hearing = hear(&mut source, Commands::new(packing), stdin, sizes, &activity);
     let telling = async {
         while let Some(out) = out.recv().await {
@@ -125,7 +124,7 @@ pub(super) async fn forward<R: Runtime>(
     target: &Target,
 ) {
     let (mut sink, mut source) = socket.split();
-    let activity = Arc::new(Activity::new());
+    let activity = Arc::new(Activity::default());
     let (messages, mut to_send) = mpsc::channel::<Vec<u8>>(PIECES_MAX);
     let channels = Arc::new(Ports::new(packing, ports.clone()));
     let mut tasks = JoinSet::new();

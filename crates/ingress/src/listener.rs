@@ -1,11 +1,14 @@
 //! Accepts connections at one address.
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible, error::Error, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc,
+    time::Duration,
+};
 
 use hyper::{Request, body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::{conn::auto, graceful::GracefulShutdown},
+    server::conn::auto,
 };
 use nix::sys::socket::{setsockopt, sockopt::Ipv6V6Only};
 use rustls::ServerConfig;
@@ -15,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     HTTPS, PortState,
@@ -24,7 +27,7 @@ use super::{
     headers::CallerHeaders,
     workers::Workers,
 };
-use crate::runtime::Duplex;
+use crate::{stream::Duplex, task::InlineTask};
 
 /// The time between two attempts to listen at an address that another program uses.
 const RETRY: Duration = Duration::from_secs(5);
@@ -78,7 +81,7 @@ impl Listener {
             self.forwarder.set_https_port(at.port());
         }
         tell(PortState::Open(at));
-        let graceful = GracefulShutdown::new();
+        let connections = TaskTracker::new();
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let Ok(slot) = slots.clone().acquire_owned().await else { break };
@@ -96,32 +99,26 @@ impl Listener {
             let (port, number) = (at.port(), self.number);
             let (address, is_tls) = (from.ip().to_canonical(), self.tls.is_some());
             let headers = CallerHeaders::new(address, port, is_tls);
-            let caller = Arc::new(Caller { address, port, number, is_tls, headers });
+            let caller = Caller { address, port, number, is_tls, headers };
             let (tls, forwarder) = (self.tls.clone(), self.forwarder.clone());
-            let (watcher, stop) = (graceful.watcher(), self.stop.clone());
+            let (token, stop) = (connections.token(), self.stop.clone());
             self.workers.spawn(async move {
-                let _slot = slot;
+                let _held = (slot, token);
                 let Ok(stream) = TcpStream::from_std(stream) else { return };
                 let greeted = tokio::select! {
                     greeted = timeout(GREETING_MAX, greet(stream, tls)) => greeted,
                     () = stop.cancelled() => return,
                 };
                 let Ok(Some((stream, is_http2))) = greeted else { return };
-                let answer = service_fn(move |request: Request<Incoming>| {
-                    let (forwarder, caller) = (forwarder.clone(), caller.clone());
-                    async move { Ok::<_, Infallible>(forwarder.answer(&caller, request).await) }
-                });
-                let builder = builder(is_http2);
-                let io = TokioIo::new(stream);
-                let serving = builder.serve_connection_with_upgrades(io, answer);
-                if let Err(error) = watcher.watch(serving).await {
+                if let Err(error) = serve(stream, is_http2, (forwarder, caller), stop).await {
                     tracing::debug!(event = "client's connection ended", %from, %error);
                 }
             });
         }
         drop(listener);
+        connections.close();
         // Requests that are not finished by then are cut off.
-        let _late = timeout(DRAIN_MAX, graceful.shutdown()).await;
+        let _late = timeout(DRAIN_MAX, connections.wait()).await;
     }
 
     fn listen(&self) -> io::Result<TcpListener> {
@@ -153,6 +150,30 @@ impl Listener {
             }
         }
     }
+}
+
+/// Answers the requests on a connection; after `stop`, only those that are under way.
+async fn serve(
+    stream: Box<dyn Duplex>,
+    is_http2: bool,
+    ends: (Arc<Forwarder>, Caller),
+    stop: CancellationToken,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    // Requests write nothing here that other workers share: neither the count of the forwarder's
+    // owners, nor the lock that each look at `stop` takes.
+    let (ends, mut stop) = (Arc::new(ends), InlineTask::new(stop.cancelled_owned()));
+    let answer = service_fn(move |request: Request<Incoming>| {
+        let ends = ends.clone();
+        async move { Ok::<_, Infallible>(ends.0.answer(&ends.1, request).await) }
+    });
+    let builder = builder(is_http2);
+    let mut serving = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), answer));
+    tokio::select! {
+        biased;
+        () = poll_fn(|cx| stop.poll_end(cx)) => serving.as_mut().graceful_shutdown(),
+        ended = serving.as_mut() => return ended,
+    }
+    serving.await
 }
 
 /// The stream of a client's requests, and whether they use HTTP/2; `None` when the connection fails

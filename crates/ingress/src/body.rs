@@ -85,13 +85,12 @@ impl FromPod {
     }
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<FrameResult>> {
-        let mut frame = Pin::new(&mut self.body).poll_frame(cx);
-        if frame.is_pending()
-            && let Some(lease) = &mut self.lease
-        {
-            lease.read_on(cx);
-            frame = Pin::new(&mut self.body).poll_frame(cx);
-        }
+        let Self { body, lease, .. } = &mut *self;
+        let mut next = |cx: &mut Context<'_>| Pin::new(&mut *body).poll_frame(cx);
+        let frame = match lease {
+            Some(lease) => lease.poll_for(cx, next),
+            None => next(cx),
+        };
         if let Poll::Ready(frame) = frame {
             self.is_silent = false;
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));

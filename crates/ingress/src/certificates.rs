@@ -11,8 +11,6 @@ use rustls::{
 };
 use tokio::sync::watch;
 
-use crate::clock;
-
 /// Days for which the proxy's own certificate is valid; each start creates a new one.
 const DEFAULT_DAYS: i64 = 365;
 
@@ -71,7 +69,7 @@ pub(super) struct Certificates {
 
 impl Certificates {
     pub(super) fn new(table: watch::Receiver<Arc<Table>>) -> Result<Self, trust::Error> {
-        let now = clock::now();
+        let now = model::Timestamp(k8s_openapi::jiff::Timestamp::now().as_millisecond());
         let leaf = trust::Leaf {
             common_name: "mainstay default certificate".to_owned(),
             names: vec!["ingress.invalid".to_owned()],

@@ -30,7 +30,7 @@ use super::{
     headers::{self, CallerHeaders},
     pool::{Lease, Pool},
 };
-use crate::streams::relay;
+use crate::stream::relay;
 
 /// Most endpoints that are tried for one request.
 const TRIES_MAX: usize = 3;
@@ -57,7 +57,7 @@ pub(super) struct Caller {
 pub(super) struct Forwarder {
     table: watch::Receiver<Arc<Table>>,
     counts: Arc<Counts>,
-    pub(super) pool: Arc<Pool>,
+    pub(super) pool: Pool,
     /// Counts requests, so that endpoints take turns.
     turn: AtomicUsize,
     /// The port for TLS.
@@ -97,7 +97,7 @@ impl Forwarder {
     pub(super) fn new(table: watch::Receiver<Arc<Table>>, counts: Arc<Counts>) -> Self {
         let (turn, https_port) = (AtomicUsize::new(0), AtomicU16::new(443));
         let copies = Arc::new(Semaphore::new(COPIES_MAX));
-        Self { table, counts, pool: Arc::default(), turn, https_port, copies }
+        Self { table, counts, pool: Pool::default(), turn, https_port, copies }
     }
 
     pub(super) fn set_https_port(&self, port: u16) {
@@ -116,11 +116,12 @@ impl Forwarder {
         }
         let (response, route) = match self.decide(caller, &request) {
             Ok((host, Decision::Forward(forward))) => {
-                let carrying = self.carry(&forward, host, caller, request);
                 let changes = forward.changes.as_deref();
+                let carry = || self.carry(&forward, host, caller, request);
                 let carried = match changes.and_then(|changes| changes.duration_max) {
-                    Some(max) => timeout(max, carrying).await.unwrap_or(Err(TOO_SLOW)),
-                    None => carrying.await,
+                    // In a box, so that the future of every other request is smaller.
+                    Some(max) => Box::pin(timeout(max, carry())).await.unwrap_or(Err(TOO_SLOW)),
+                    None => carry().await,
                 };
                 let mut response = carried.unwrap_or_else(Response::from);
                 if let Some(changes) = changes {
@@ -361,7 +362,7 @@ fn answered(
         tokio::spawn(async move {
             // The client may disconnect before it gets the answer.
             if let (Ok(client), Ok(pod)) = tokio::join!(client, pod) {
-                relay(TokioIo::new(client), Box::new(TokioIo::new(pod))).await;
+                relay(TokioIo::new(client), TokioIo::new(pod)).await;
             }
         });
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));

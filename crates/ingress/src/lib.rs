@@ -2,8 +2,8 @@
 //! routes.
 //!
 //! In: [`Routes`]; new routes apply to new requests only. Out: a [`Report`] about the proxy's
-//! ports. The agent starts one proxy. The proxy asks no server and decides nothing: `node::ingress`
-//! decides where a request goes.
+//! ports. The agent starts one proxy. Never here: a request to a server, or a decision;
+//! `node::ingress` says where a request goes.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -12,8 +12,11 @@
 //! | `forward` | forwards requests to endpoints, and the answers to clients |
 //! | `headers` | removes, adds and changes headers |
 //! | `pool` | keeps connections to endpoints |
+//! | `task` | lets a request read and write on such a connection itself |
 //! | `body` | passes on bodies, and enforces their limits |
 //! | `workers` | runs the threads that serve connections |
+//! | `stream`, `pod_tls` | carry bytes to pods, also for the agent's probes and streams |
+#![expect(clippy::disallowed_methods, reason = "shell: opens sockets, reads the clock")]
 
 mod body;
 mod certificates;
@@ -21,7 +24,10 @@ mod counts;
 mod forward;
 mod headers;
 mod listener;
+mod pod_tls;
 mod pool;
+pub mod stream;
+mod task;
 #[cfg(test)]
 mod tests;
 mod workers;
@@ -47,6 +53,7 @@ use self::{
 };
 
 pub use counts::{Counts, Series};
+pub use pod_tls::pod_connector;
 
 /// The ports for Ingresses, by their numbers in Gateways.
 const HTTP: u16 = 80;

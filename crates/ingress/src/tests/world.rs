@@ -17,10 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{
-    ingress::{Addresses, Ingress, PortState},
-    prober,
-};
+use crate::{Addresses, Ingress, PortState, pod_connector};
 
 /// A proxy that stops when this value is dropped.
 pub(super) struct World {
@@ -82,7 +79,7 @@ impl World {
 
     /// Opens a TLS connection that offers these protocols.
     pub(super) async fn tls(&self, host: &str, alpn: &[&[u8]]) -> TlsStream<TcpStream> {
-        let mut config = prober::connector().unwrap().config().as_ref().clone();
+        let mut config = pod_connector().unwrap().config().as_ref().clone();
         config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
         let stream = TcpStream::connect(self.https).await.unwrap();
         let name = ServerName::try_from(host.to_owned()).unwrap();

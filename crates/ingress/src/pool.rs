@@ -11,10 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, Fuse, FusedFuture},
-};
+use futures_util::FutureExt;
 use hyper::{
     Request, Response,
     body::Incoming,
@@ -36,7 +33,7 @@ use super::{
     body::{FromClient, Progress},
     workers::{self, WORKERS_MAX},
 };
-use crate::{prober, runtime::Duplex};
+use crate::{pod_connector, stream::Duplex, task::InlineTask};
 
 /// Longest time that an unused connection is kept. Servers close theirs after 2 s (gunicorn), 5 s
 /// (Node.js) or later. A request at that moment would be lost, so the proxy closes the connection
@@ -60,15 +57,11 @@ struct Connection {
 }
 
 enum Sender {
-    /// For one request at a time. The task that waits for the answer also reads and writes: if
-    /// another task did that, each request would have to wake it up twice.
-    Http1 { requests: http1::SendRequest<FromClient>, work: Work },
+    /// For one request at a time. The task that waits for the answer also reads and writes.
+    Http1 { requests: http1::SendRequest<FromClient>, work: InlineTask },
     /// For many requests at a time; a task of its own reads and writes.
     Http2(http2::SendRequest<FromClient>),
 }
-
-/// Reads and writes on a connection, until the connection ends.
-type Work = Fuse<BoxFuture<'static, hyper::Result<()>>>;
 
 impl Connection {
     fn new(sender: Sender) -> Self {
@@ -76,45 +69,31 @@ impl Connection {
     }
 
     /// Whether the connection can carry another request.
-    fn is_ready(&self) -> bool {
-        match &self.sender {
-            Sender::Http1 { requests, work } => requests.is_ready() && !work.is_terminated(),
-            Sender::Http2(requests) => !requests.is_closed(),
-        }
-    }
-
-    /// Reads and writes as much as possible without waiting; ready when the connection has ended.
-    fn poll_work(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn is_ready(&mut self) -> bool {
         match &mut self.sender {
-            Sender::Http1 { work, .. } if work.is_terminated() => Poll::Ready(()),
-            // The receiver of the answer gets the error.
-            Sender::Http1 { work, .. } => work.poll_unpin(cx).map(drop),
-            Sender::Http2(_) => Poll::Pending,
+            Sender::Http1 { requests, work } => {
+                work.run();
+                requests.is_ready() && !work.has_ended()
+            }
+            Sender::Http2(requests) => !requests.is_closed(),
         }
     }
 
     /// Finishes the current request; returns whether the connection can carry another one.
     async fn finish(&mut self) -> bool {
-        poll_fn(|cx| {
-            if self.poll_work(cx).is_ready() {
-                return Poll::Ready(false);
-            }
-            match &mut self.sender {
-                Sender::Http1 { requests, .. } => match requests.poll_ready(cx) {
-                    Poll::Ready(Ok(())) => Poll::Ready(true),
-                    // After an error, the work comes to its end.
-                    _ => Poll::Pending,
-                },
-                Sender::Http2(_) => Poll::Ready(false),
-            }
-        })
-        .await
+        let Sender::Http1 { requests, work } = &mut self.sender else { return false };
+        let is_free = |_: &mut Context<'_>, has_ended: bool| match has_ended || requests.is_ready()
+        {
+            true => Poll::Ready(!has_ended),
+            false => Poll::Pending,
+        };
+        poll_fn(|cx| work.poll_for(cx, is_free)).await
     }
 }
 
 /// A connection for one request. When the lease is dropped, the pool gets the connection back.
 pub(super) struct Lease {
-    pool: Arc<Pool>,
+    shard: Arc<Shard>,
     endpoint: Endpoint,
     /// `None` after the connection has switched to another protocol.
     connection: Option<Connection>,
@@ -138,13 +117,7 @@ impl Lease {
         match sender {
             Sender::Http1 { requests, work } => {
                 let mut response = pin!(requests.try_send_request(request));
-                let sent = poll_fn(|cx| {
-                    if !work.is_terminated() {
-                        // The response has the error.
-                        let _is_over = work.poll_unpin(cx).is_ready();
-                    }
-                    response.as_mut().poll(cx)
-                });
+                let sent = poll_fn(|cx| work.poll_for(cx, |cx, _| response.as_mut().poll(cx)));
                 tokio::select! { biased; sent = sent => Some(sent), () = stalled => None }
             }
             Sender::Http2(requests) => {
@@ -154,20 +127,23 @@ impl Lease {
         }
     }
 
-    /// Reads the next part of the answer, if it has arrived.
-    pub(super) fn read_on(&mut self, cx: &mut Context<'_>) {
-        if let Some(connection) = &mut self.connection {
-            let _is_over = connection.poll_work(cx).is_ready();
+    /// Reads on until `part`, the next part of the answer, is ready.
+    pub(super) fn poll_for<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut part: impl FnMut(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        match self.connection.as_mut().map(|connection| &mut connection.sender) {
+            Some(Sender::Http1 { work, .. }) => work.poll_for(cx, |cx, _| part(cx)),
+            _ => part(cx),
         }
     }
 
     /// Gives the connection to the protocol to which client and endpoint switch.
     pub(super) fn switch(mut self) {
         let sender = self.connection.take().map(|connection| connection.sender);
-        if let Some(Sender::Http1 { work, .. }) = sender
-            && !work.is_terminated()
-        {
-            spawn(work.map(drop));
+        if let Some(Sender::Http1 { mut work, .. }) = sender {
+            spawn(poll_fn(move |cx| work.poll_end(cx)));
         }
     }
 }
@@ -175,19 +151,19 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let Some(mut connection) = self.connection.take() else { return };
-        let (pool, endpoint) = (self.pool.clone(), self.endpoint);
         match &connection.sender {
-            Sender::Http1 { work, .. } if !work.is_terminated() => {}
+            Sender::Http1 { work, .. } if !work.has_ended() => {}
             _ => return,
         }
         if connection.is_ready() {
-            pool.keep(endpoint, connection);
+            self.shard.keep(self.endpoint, connection);
             return;
         }
+        let (shard, endpoint) = (self.shard.clone(), self.endpoint);
         // A part of the request or of the answer is still under way.
         spawn(async move {
             if connection.finish().await {
-                pool.keep(endpoint, connection);
+                shard.keep(endpoint, connection);
             }
         });
     }
@@ -211,11 +187,46 @@ struct Connections {
     is_swept: bool,
 }
 
+/// The connections of one worker, on cache lines that no other worker writes.
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard(Mutex<Connections>);
+
+impl Shard {
+    fn lock(&self) -> MutexGuard<'_, Connections> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps a connection for the next request.
+    fn keep(self: &Arc<Self>, endpoint: Endpoint, connection: Connection) {
+        let mut known = self.lock();
+        let waiting = known.http1.entry(endpoint).or_default();
+        if waiting.len() < IDLE_COUNT_MAX {
+            waiting.push((Instant::now(), connection));
+        }
+        if !std::mem::replace(&mut known.is_swept, true) {
+            spawn(self.clone().sweep());
+        }
+    }
+
+    /// Closes connections that stay unused, until there are none.
+    async fn sweep(self: Arc<Self>) {
+        loop {
+            sleep(IDLE_MAX).await;
+            let mut known = self.lock();
+            known.clear();
+            if known.http1.is_empty() {
+                known.is_swept = false;
+                return;
+            }
+        }
+    }
+}
+
 /// The connections of a proxy.
 #[derive(Default)]
 pub(super) struct Pool {
-    /// The connections of each worker.
-    connections: [Mutex<Connections>; WORKERS_MAX],
+    shards: [Arc<Shard>; WORKERS_MAX],
     /// Ranges of pods, each with the address from which they are called.
     sources: Mutex<Vec<(Cidr<IpAddr>, IpAddr)>>,
     /// Created for the first endpoint with TLS.
@@ -225,18 +236,18 @@ pub(super) struct Pool {
 impl Pool {
     /// The connections of the worker that runs the caller.
     fn connections(&self) -> MutexGuard<'_, Connections> {
-        self.connections[workers::number()].lock().unwrap_or_else(PoisonError::into_inner)
+        self.shards[workers::number()].lock()
     }
 
     /// A connection to an endpoint: an unused one, or a new one.
     pub(super) async fn lease(
-        self: &Arc<Self>,
+        &self,
         endpoint: Endpoint,
         connect_max: Duration,
     ) -> Result<Lease, String> {
         let lease = |connection, is_used| {
             let connection = Some(connection);
-            Lease { pool: self.clone(), endpoint, connection, is_used }
+            Lease { shard: self.shards[workers::number()].clone(), endpoint, connection, is_used }
         };
         if let Some(connection) = self.waiting(endpoint) {
             return Ok(lease(connection, true));
@@ -261,37 +272,12 @@ impl Pool {
             return Some(Connection::new(Sender::Http2(requests.clone())));
         }
         let waiting = known.http1.get_mut(&endpoint)?;
-        while let Some((since, connection)) = waiting.pop() {
+        while let Some((since, mut connection)) = waiting.pop() {
             if since.elapsed() < IDLE_MAX && connection.is_ready() {
                 return Some(connection);
             }
         }
         None
-    }
-
-    /// Keeps a connection for the next request.
-    fn keep(self: &Arc<Self>, endpoint: Endpoint, connection: Connection) {
-        let mut known = self.connections();
-        let waiting = known.http1.entry(endpoint).or_default();
-        if waiting.len() < IDLE_COUNT_MAX {
-            waiting.push((Instant::now(), connection));
-        }
-        if !std::mem::replace(&mut known.is_swept, true) {
-            spawn(self.clone().sweep());
-        }
-    }
-
-    /// Closes connections that stay unused, until there are none.
-    async fn sweep(self: Arc<Self>) {
-        loop {
-            sleep(IDLE_MAX).await;
-            let mut known = self.connections();
-            known.clear();
-            if known.http1.is_empty() {
-                known.is_swept = false;
-                return;
-            }
-        }
     }
 
     /// Tries an endpoint last for a while.
@@ -353,7 +339,8 @@ impl Pool {
             return Ok(Sender::Http2(sender));
         }
         let (requests, connection) = http1::handshake(io).await.map_err(|e| failed(&e))?;
-        Ok(Sender::Http1 { requests, work: connection.with_upgrades().boxed().fuse() })
+        // The receiver of the answer gets the error.
+        Ok(Sender::Http1 { requests, work: InlineTask::new(connection.with_upgrades().map(drop)) })
     }
 
     /// The certificate of an endpoint is not checked, as in ingress-nginx.
@@ -361,7 +348,7 @@ impl Pool {
         let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
         match &*tls {
             Some(known) => Ok(known.clone()),
-            None => Ok(tls.insert(prober::connector()?).clone()),
+            None => Ok(tls.insert(pod_connector()?).clone()),
         }
     }
 }

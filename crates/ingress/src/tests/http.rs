@@ -19,7 +19,7 @@ use super::{
     backend::{Backend, text},
     world::{World, all, any_port, get, read},
 };
-use crate::ingress::{Addresses, Ingress, PortState, Series};
+use crate::{Addresses, Ingress, PortState, Series};
 
 #[tokio::test]
 async fn a_pod_hears_who_asked_for_what() {
