@@ -18,12 +18,12 @@ use mainstay::sim::{self, Defect, Failure};
 /// Default number of seeds; `MAINSTAY_SEEDS` changes it.
 const SEEDS: u64 = 100;
 
-/// A planted fault, and a seed that finds it. `MAINSTAY_FAULTS=all` (`tests/run faults`) looks for
-/// all faults, from the first seed on.
-const QUICK: (Defect, u64) = (Defect::UnsyncedLog, 29);
+/// The planted faults that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
+/// looks for all faults, and the name of one for that one.
+const QUICK: [Defect; 3] = [Defect::ForgottenRequest, Defect::SnapshotGap, Defect::WatchGap];
 
-/// Most seeds that one planted fault may take.
-const FAULT_SEEDS_MAX: u64 = 20_000;
+/// Most seeds that one planted fault may take: ten minutes in a debug build on two processors.
+const FAULT_SEEDS_MAX: u64 = 1_500;
 
 /// Virtual minutes of commits and faults in each run; `mainstay sim` has longer runs.
 const MINUTES: u64 = 1;
@@ -120,17 +120,19 @@ fn random_runs_keep_every_promise() {
 /// A fault in a server, an agent or a disk does not stay unseen. Prints how long it takes to find.
 #[test]
 fn random_runs_find_what_is_planted() {
-    let all = std::env::var("MAINSTAY_FAULTS").is_ok_and(|which| which == "all");
-    let faults = match all {
-        true => Defect::ALL.map(|fault| (fault, 1..FAULT_SEEDS_MAX)).to_vec(),
-        false => vec![(QUICK.0, QUICK.1..QUICK.1 + 1)],
+    let wanted = std::env::var("MAINSTAY_FAULTS").ok();
+    let is_wanted = |fault: &Defect| match wanted.as_deref() {
+        None => QUICK.contains(fault),
+        Some(name) => name == "all" || name == format!("{fault:?}"),
     };
+    assert!(Defect::ALL.iter().any(is_wanted), "there are: {:?}", Defect::ALL);
     let mut missed = Vec::new();
-    for (fault, seeds) in faults {
+    for fault in Defect::ALL.into_iter().filter(is_wanted) {
         let begun = Instant::now();
-        let found = run_seeds(seeds, Some(fault), true);
+        let found = run_seeds(1..FAULT_SEEDS_MAX, Some(fault), true);
         let seconds = begun.elapsed().as_secs_f64();
-        match found.first() {
+        // A seed that fails without the fault has not found it.
+        match found.iter().find(|f| run_seeds(f.seed..f.seed + 1, None, true).is_empty()) {
             Some(failure) => println!("{fault:?}: {seconds:.1} s, {failure}"),
             None => missed.push(fault),
         }

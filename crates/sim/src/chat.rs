@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kinds::{CommitState, NoticeKind};
+use kinds::{Commit, CommitState, NoticeKind};
 use lead::NoticeWork;
 use model::CommitName;
 use plan::Hearer;
@@ -92,7 +92,7 @@ impl World {
         self.propose(vec![Command::Done(id)]).is_ok()
     }
 
-    /// Checks that the chat knows what became of the newest commit.
+    /// Checks that the chat knows what became of the newest commit, and of each refused one.
     pub(super) fn examine_notices(&mut self, view: &View) {
         let Some(chat) = self.chat.as_ref().filter(|chat| !chat.is_down && !chat.is_mute) else {
             return;
@@ -103,8 +103,15 @@ impl World {
         let Some(head) = view.head().filter(|_| view.outbox().next().is_none()) else { return };
         let state = view.commit_of(MAIN_SOURCE, &head.commit).map(|commit| commit.status.state);
         let latest = chat.latest.get(&CommitName::new(MAIN_SOURCE, &head.commit)).copied();
+        let refused =
+            view.list::<Commit>(None).filter(|(_, c)| c.status.state == CommitState::Refused);
+        let mut refused = refused.filter_map(|(object, _)| CommitName::parse(&object.key().name));
+        let unheard = refused.find(|name| !chat.latest.contains_key(name));
         if latest != state {
             self.fail(format!("{} is {state:?}, and the chat heard {latest:?}", head.commit));
+        }
+        if let Some(name) = unheard {
+            self.fail(format!("{name} is refused, and the chat has not heard of it"));
         }
     }
 }

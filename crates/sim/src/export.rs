@@ -123,6 +123,9 @@ impl World {
                 if self.planted == Some(Defect::EarlyDone) {
                     drop(self.propose(commands.clone()));
                 }
+                if self.servers_die && rand::Rng::random_ratio(&mut self.rng, 1, 8) {
+                    return Err("the remote took the branch, and not the notes".to_owned());
+                }
                 self.repository.write_notes(notes)?;
                 self.crash_between()?;
                 commands

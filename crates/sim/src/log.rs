@@ -215,11 +215,11 @@ impl Log {
         Ok(self.apply_at(leader).unwrap_or_default())
     }
 
-    /// Applies all committed entries on one server.
+    /// Applies all committed entries on one server. Only a leader sends them.
     pub(super) fn follow(&mut self, server: usize) {
         let len = self.entries.len();
         let this = &self.servers[server];
-        if !this.has_room() {
+        if !this.has_room() || self.leader.is_none() {
             return;
         }
         let source = self.leader.filter(|l| *l != server && self.servers[*l].applied == len);

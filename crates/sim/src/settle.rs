@@ -47,6 +47,9 @@ impl World {
         if let Some(late) = (0..self.log.servers.len()).find(|s| self.log.is_behind(*s)) {
             return Some(format!("server {} lags", late + 1));
         }
+        if self.leading.as_ref().and_then(|l| l.drive_at).is_some_and(|at| at <= self.now) {
+            return Some("a round of the controllers is due".to_owned());
+        }
         let sources: Vec<&str> =
             view.list::<GitSource>(None).map(|(o, _)| &*o.key().name).collect();
         let sources = || sources.iter().copied().chain([MAIN_SOURCE]);
