@@ -33,7 +33,7 @@ use crate::common::{
 /// Clients, each of which sends the next request as soon as it has an answer.
 const CLIENTS: usize = 32;
 /// Pairs of runs, one run through each proxy.
-const PAIRS: usize = 15;
+const PAIRS: usize = 21;
 /// How long a run takes.
 const RUN: Duration = Duration::from_secs(1);
 /// Bytes in the body of an answer.

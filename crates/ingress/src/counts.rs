@@ -1,17 +1,15 @@
 //! Counts requests and the time until their answers.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use k8s_openapi::api::networking::v1::Ingress;
 use model::Key;
 use node::ingress::Route;
 
-/// Most series; requests of further series are not counted. A cluster with many Ingresses has some
-/// thousands, because each Ingress has a few statuses.
+use super::workers::Shards;
+
+/// Most series of a worker; requests of further series are not counted. A cluster with many
+/// Ingresses has some thousands, because each Ingress has a few statuses.
 const SERIES_MAX: usize = 16_384;
 
 /// The properties of requests that are counted together.
@@ -60,6 +58,24 @@ impl Table {
         by_status.get_mut(&status)
     }
 
+    fn all(&self) -> impl Iterator<Item = (Series, &Count)> {
+        let others = self.others.iter().map(|(status, count)| {
+            let series = Series { status: *status, ..Series::default() };
+            (series, count)
+        });
+        let routes = self.routes.iter().flat_map(|(key, services)| {
+            services.iter().flat_map(move |(service, by_status)| {
+                by_status.iter().map(move |(status, count)| {
+                    let (namespace, ingress) = (key.namespace.to_string(), name(key));
+                    let series =
+                        Series { namespace, ingress, service: service.clone(), status: *status };
+                    (series, count)
+                })
+            })
+        });
+        others.chain(routes)
+    }
+
     /// Adds a series, unless there are too many.
     fn add(&mut self, route: Option<&Route>, status: u16, count: Count) {
         if self.series >= SERIES_MAX {
@@ -79,15 +95,11 @@ impl Table {
 
 /// Requests, counted since the agent started.
 #[derive(Debug, Default)]
-pub struct Counts(Mutex<Table>);
+pub struct Counts(Shards<Table>);
 
 impl Counts {
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn count(&self, route: Option<&Route>, status: u16, took: Duration) {
-        let mut table = self.table();
+        let mut table = self.0.own().lock();
         match table.known(route, status) {
             Some((count, time)) => {
                 *count += 1;
@@ -99,21 +111,13 @@ impl Counts {
 
     /// The number of requests of each series, and the total time until their answers began.
     pub fn all(&self) -> Vec<(Series, u64, Duration)> {
-        let table = self.table();
-        let others = table.others.iter().map(|(status, count)| {
-            let series = Series { status: *status, ..Series::default() };
-            (series, count)
-        });
-        let routes = table.routes.iter().flat_map(|(key, services)| {
-            services.iter().flat_map(move |(service, by_status)| {
-                by_status.iter().map(move |(status, count)| {
-                    let (namespace, ingress) = (key.namespace.to_string(), name(key));
-                    let series =
-                        Series { namespace, ingress, service: service.clone(), status: *status };
-                    (series, count)
-                })
-            })
-        });
-        others.chain(routes).map(|(series, (count, time))| (series, *count, *time)).collect()
+        let mut sums: BTreeMap<Series, Count> = BTreeMap::new();
+        for table in self.0.each() {
+            for (series, (count, time)) in table.all() {
+                let sum = sums.entry(series).or_default();
+                *sum = (sum.0 + count, sum.1 + *time);
+            }
+        }
+        sums.into_iter().map(|(series, (count, time))| (series, count, time)).collect()
     }
 }

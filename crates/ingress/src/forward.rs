@@ -19,7 +19,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use node::ingress::{self, Changes, Decision, Forward, host_of, normal_path};
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::Semaphore,
     time::{Instant, timeout},
 };
 
@@ -29,6 +29,7 @@ use super::{
     counts::Counts,
     headers::{self, CallerHeaders},
     pool::{Lease, Pool},
+    workers::Shards,
 };
 use crate::stream::relay;
 
@@ -53,9 +54,14 @@ pub(super) struct Caller {
     pub(super) headers: CallerHeaders,
 }
 
+/// The newest table for one worker, whose requests write no count of owners that others share.
+#[derive(Default)]
+#[repr(align(128))]
+struct WorkerTable(Arc<Table>);
+
 /// Forwards requests to endpoints.
 pub(super) struct Forwarder {
-    table: watch::Receiver<Arc<Table>>,
+    tables: Shards<Arc<WorkerTable>>,
     counts: Arc<Counts>,
     pub(super) pool: Pool,
     /// Counts requests, so that endpoints take turns.
@@ -94,10 +100,14 @@ impl From<Failure> for Response<Answer> {
 }
 
 impl Forwarder {
-    pub(super) fn new(table: watch::Receiver<Arc<Table>>, counts: Arc<Counts>) -> Self {
+    pub(super) fn new(counts: Arc<Counts>) -> Self {
         let (turn, https_port) = (AtomicUsize::new(0), AtomicU16::new(443));
         let copies = Arc::new(Semaphore::new(COPIES_MAX));
-        Self { table, counts, pool: Pool::default(), turn, https_port, copies }
+        Self { tables: Shards::default(), counts, pool: Pool::default(), turn, https_port, copies }
+    }
+
+    pub(super) fn set_table(&self, table: &Arc<Table>) {
+        self.tables.each().for_each(|mut own| *own = Arc::new(WorkerTable(table.clone())));
     }
 
     pub(super) fn set_https_port(&self, port: u16) {
@@ -167,8 +177,9 @@ impl Forwarder {
             header: &|name| headers.get(name).and_then(|value| value.to_str().ok()),
             random: rand::random(),
         };
-        let table = self.table.borrow().clone();
-        let decision = table.routes.decide(&summary);
+        // Not under the lock: the check of a password takes milliseconds.
+        let table = self.tables.own().lock().clone();
+        let decision = table.0.routes.decide(&summary);
         Ok((host, decision))
     }
 

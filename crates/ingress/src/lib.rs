@@ -237,9 +237,9 @@ impl Ingress {
         let (table, newest) = watch::channel(Arc::default());
         let (tell, report) = watch::channel(Report::default());
         let tasks = TaskTracker::new();
-        let tls = listener::tls(Certificates::new(newest.clone())?).map_err(trust::Error::from)?;
+        let tls = listener::tls(Certificates::new(newest)?).map_err(trust::Error::from)?;
         let counts = Arc::<Counts>::default();
-        let forwarder = Arc::new(Forwarder::new(newest, counts.clone()));
+        let forwarder = Arc::new(Forwarder::new(counts.clone()));
         let workers = Workers::start()?;
         type StateOf = fn(&mut Report) -> &mut PortState;
         let http: StateOf = |report| &mut report.http;
@@ -272,6 +272,7 @@ impl Ingress {
             let is_new = known.routes != routes;
             if is_new {
                 *known = Arc::new(Table::new(routes, known));
+                self.ports.forwarder.set_table(known);
             }
             is_new
         });

@@ -195,7 +195,7 @@ async fn greet(
 
 fn builder(is_http2: bool) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_MAX).writev(false);
     builder
         .http2()
         .timer(TokioTimer::new())

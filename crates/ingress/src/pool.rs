@@ -31,7 +31,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{
     body::{FromClient, Progress},
-    workers::{self, WORKERS_MAX},
+    workers::{Shard, Shards},
 };
 use crate::{pod_connector, stream::Duplex, task::InlineTask};
 
@@ -93,7 +93,7 @@ impl Connection {
 
 /// A connection for one request. When the lease is dropped, the pool gets the connection back.
 pub(super) struct Lease {
-    shard: Arc<Shard>,
+    shard: Arc<Shard<Connections>>,
     endpoint: Endpoint,
     /// `None` after the connection has switched to another protocol.
     connection: Option<Connection>,
@@ -187,16 +187,7 @@ struct Connections {
     is_swept: bool,
 }
 
-/// The connections of one worker, on cache lines that no other worker writes.
-#[derive(Default)]
-#[repr(align(128))]
-struct Shard(Mutex<Connections>);
-
-impl Shard {
-    fn lock(&self) -> MutexGuard<'_, Connections> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
+impl Shard<Connections> {
     /// Keeps a connection for the next request.
     fn keep(self: &Arc<Self>, endpoint: Endpoint, connection: Connection) {
         let mut known = self.lock();
@@ -226,7 +217,7 @@ impl Shard {
 /// The connections of a proxy.
 #[derive(Default)]
 pub(super) struct Pool {
-    shards: [Arc<Shard>; WORKERS_MAX],
+    shards: Shards<Connections>,
     /// Ranges of pods, each with the address from which they are called.
     sources: Mutex<Vec<(Cidr<IpAddr>, IpAddr)>>,
     /// Created for the first endpoint with TLS.
@@ -236,7 +227,7 @@ pub(super) struct Pool {
 impl Pool {
     /// The connections of the worker that runs the caller.
     fn connections(&self) -> MutexGuard<'_, Connections> {
-        self.shards[workers::number()].lock()
+        self.shards.own().lock()
     }
 
     /// A connection to an endpoint: an unused one, or a new one.
@@ -247,7 +238,7 @@ impl Pool {
     ) -> Result<Lease, String> {
         let lease = |connection, is_used| {
             let connection = Some(connection);
-            Lease { shard: self.shards[workers::number()].clone(), endpoint, connection, is_used }
+            Lease { shard: self.shards.own().clone(), endpoint, connection, is_used }
         };
         if let Some(connection) = self.waiting(endpoint) {
             return Ok(lease(connection, true));
@@ -338,7 +329,9 @@ impl Pool {
             tokio::spawn(connection);
             return Ok(Sender::Http2(sender));
         }
-        let (requests, connection) = http1::handshake(io).await.map_err(|e| failed(&e))?;
+        // One plain write is cheaper than a list of pieces.
+        let handshake = http1::Builder::new().writev(false).handshake(io);
+        let (requests, connection) = handshake.await.map_err(|e| failed(&e))?;
         // The receiver of the answer gets the error.
         Ok(Sender::Http1 { requests, work: InlineTask::new(connection.with_upgrades().map(drop)) })
     }

@@ -8,7 +8,7 @@ use std::{
     cell::Cell,
     io,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
@@ -18,15 +18,37 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Most threads; a proxy with more is limited by the network.
-pub(super) const WORKERS_MAX: usize = 16;
+const WORKERS_MAX: usize = 16;
 
 thread_local! {
     static NUMBER: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The number of this thread among the workers, below [`WORKERS_MAX`]; 0 for other threads.
-pub(super) fn number() -> usize {
-    NUMBER.get()
+/// A value on cache lines of its own: processors that write to the same line wait for each other.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub(super) struct Shard<T>(Mutex<T>);
+
+impl<T> Shard<T> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One value for each worker.
+#[derive(Debug, Default)]
+pub(super) struct Shards<T>([Arc<Shard<T>>; WORKERS_MAX]);
+
+impl<T> Shards<T> {
+    /// That of the worker that runs the caller; other threads share the first one.
+    pub(super) fn own(&self) -> &Arc<Shard<T>> {
+        &self.0[NUMBER.get()]
+    }
+
+    /// One after the other.
+    pub(super) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, T>> {
+        self.0.iter().map(|shard| shard.lock())
+    }
 }
 
 /// The threads; they end when the last owner is dropped.
