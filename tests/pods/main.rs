@@ -265,6 +265,8 @@ fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
         // none is created.
         agent.die().await;
         let mut agent = Agent::start(dir.path()).await;
+        // Mostly it has seen the containers by now, before it hears of their status.
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         let mut known = web();
         known["status"] = serde_json::to_value(&ready.status).unwrap();
         agent.desired(&[known, config("changed"), secret()]).await;

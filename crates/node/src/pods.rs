@@ -245,6 +245,7 @@ impl Pods {
                 // The status continues from the last one that the server has, from this agent or
                 // the one before.
                 pod.status = object.view::<CorePod>().and_then(|p| p.status.clone());
+                pod.recall_probes();
             }
         }
         for (uid, pod) in &mut self.pods {

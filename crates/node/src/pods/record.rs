@@ -216,6 +216,14 @@ impl Pod {
         }
     }
 
+    /// Takes the results of probes from the status. The status and the list of the machine come in
+    /// either order.
+    pub(super) fn recall_probes(&mut self) {
+        for container in self.found.containers.values().flatten().filter(|c| c.state.is_running()) {
+            seed(&mut self.memory, self.status.as_ref(), &container.id);
+        }
+    }
+
     /// Stores the pod's present state on the machine.
     pub(super) fn see(
         &mut self,
@@ -234,16 +242,14 @@ impl Pod {
             self.claim = None;
         }
         let containers = self.found.containers.values().flatten();
-        let mut ids: Vec<&str> = containers.clone().map(|c| c.id.as_str()).collect();
+        let mut ids: Vec<&str> = containers.map(|c| c.id.as_str()).collect();
         ids.extend(self.found.sandbox.iter().map(|s| s.id.as_str()));
         self.memory.probes.retain(|(id, _), _| ids.contains(&id.as_str()));
         self.memory.stopping.retain(|id, _| ids.contains(&id.as_str()));
         self.memory.resized.retain(|id, _| ids.contains(&id.as_str()));
         let newest = |name: &String| self.found.containers.get(name)?.last().map(|c| c.attempt);
         self.memory.pulled.retain(|(name, attempt)| newest(name) <= Some(*attempt));
-        for container in containers.filter(|c| c.state.is_running()) {
-            seed(&mut self.memory, self.status.as_ref(), &container.id);
-        }
+        self.recall_probes();
         if self.object.is_some() && self.want_ips != self.containers_ips() {
             self.refresh(uid, objects, settings);
         }
