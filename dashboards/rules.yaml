@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "The container engine of {{ $labels.instance }} does not answer; its containers run on"
       - alert: MainstayConnectionTableNearlyFull
-        expr: mainstay_agent_conntrack_entries > 0.8 * (mainstay_agent_conntrack_limit > 0)
+        expr: mainstay_agent_conntrack_entries / (mainstay_agent_conntrack_limit != 0) > 0.8
         for: 2m
         labels: { severity: warning }
         annotations:

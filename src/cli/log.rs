@@ -46,7 +46,8 @@ mod tests {
     #[test]
     fn a_filter_for_all_of_mainstay_reaches_each_room() {
         assert_eq!(spread("info"), "info");
-        let all = "warn,mainstay=debug,agent=debug,api=debug,git=debug,raft=debug,server=debug";
+        let all = "warn,mainstay=debug,agent=debug,api=debug,git=debug,ingress=debug,\
+                   raft=debug,server=debug";
         assert_eq!(spread("warn,mainstay=debug"), all);
         assert_eq!(spread("mainstay::server::import=trace"), "server::import=trace");
         assert!(EnvFilter::try_new(spread("warn, mainstay=debug")).is_ok());

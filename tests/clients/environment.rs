@@ -3,7 +3,6 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
-    sync::{Mutex, PoisonError},
 };
 
 /// The folder of the scripts.
@@ -12,9 +11,10 @@ pub(crate) const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clie
 /// Creates a Python environment with the packages of `requirements.txt`; returns the folder of its
 /// programs, or `None`, with a printed reason, if that fails.
 pub(crate) fn environment(test: &str) -> Option<PathBuf> {
-    static MAKING: Mutex<()> = Mutex::new(());
-    let _one = MAKING.lock().unwrap_or_else(PoisonError::into_inner);
     let to = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("clients-python");
+    // Several test programs run at the same time, and share the folder.
+    let lock = std::fs::File::create(to.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
     let requirements = Path::new(SOURCE).join("requirements.txt");
     let (wanted, made) = (std::fs::read(&requirements).unwrap(), to.join("requirements.txt"));
     if std::fs::read(&made).is_ok_and(|text| text == wanted) {

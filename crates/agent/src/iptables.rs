@@ -487,6 +487,7 @@ mod tests {
         let (raw, filter, nat) = (Table::Raw, Table::Filter, Table::Nat);
         let order = [
             (raw, "PREROUTING"),
+            (raw, "OUTPUT"),
             (filter, "INPUT"),
             (filter, "FORWARD"),
             (filter, "OUTPUT"),
