@@ -39,6 +39,7 @@ mod part_logs;
 mod plan;
 mod progress;
 mod promote;
+mod pulls;
 mod rebalance;
 mod receive;
 mod reference;

@@ -9,7 +9,7 @@ use super::{
     client::{Client, quoted},
     output,
     progress::Progress,
-    text,
+    pulls, text,
 };
 use crate::{
     model::{CommitId, MAIN_SOURCE},
@@ -85,7 +85,11 @@ async fn until(
         let over = Instant::now() >= end;
         match report {
             Ok(report) if report.outcome != WaitOutcome::Pending || over => return Ok(report),
-            Ok(report) => progress.say(&obstacle(&report)),
+            Ok(report) => {
+                // Who may not read Events waits all the same.
+                let pulls = pulls::under_way(client).await.unwrap_or_default();
+                progress.say(&obstacle(&report, &pulls));
+            }
             Err(error) if error.kind != Kind::We => return Err(error),
             Err(error) if over => {
                 let message = format!("not healthy within {}s: {error}", timeout.as_secs());
@@ -97,7 +101,11 @@ async fn until(
 }
 
 /// What a commit waits for, in one line.
-fn obstacle(report: &WaitReport) -> String {
+fn obstacle(report: &WaitReport, pulls: &[(String, String)]) -> String {
+    let is_awaited = |pod: &str| report.waiting.iter().any(|why| why.to_string().contains(pod));
+    if let Some((pod, pull)) = pulls.iter().find(|(pod, _)| is_awaited(pod)) {
+        return format!("pod {pod}: {pull}");
+    }
     match report.waiting.first() {
         Some(first) => format!("{}: {first}", report.message),
         None => report.message.clone(),
