@@ -209,6 +209,12 @@ spec:
 YAML
 }
 
+# of_pod FIELD: a field of the metadata of the page's pod. One of an earlier run may still be ending.
+of_pod() {
+  kubectl get pods -l "app=$story" \
+    -o "go-template={{range .items}}{{if not .metadata.deletionTimestamp}}{{.metadata.$1}}{{end}}{{end}}"
+}
+
 # page: what the page says now, through the Service's address.
 page() {
   curl -sS --max-time 5 "http://$(kubectl get service "$story" -o 'jsonpath={.spec.clusterIP}')"
