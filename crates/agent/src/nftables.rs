@@ -1,17 +1,20 @@
 //! Writes the table of `node::rules::nftables` into the kernel.
 //!
-//! In: its [`Contents`]. Out: the table in the kernel. Each change is one `nft -f -`, so one
-//! transaction without a lock, with only the elements that changed; the first load replaces what an
-//! earlier run left. Called by `agent::proxy`.
+//! In: its [`Contents`]. Out: the table in the kernel. Each change is one transaction without a
+//! lock, with only what changed: over netlink when that is elements, else by `nft -f -`. The first
+//! load replaces what an earlier run left. Called by `agent::proxy`.
+
+mod netlink;
 
 use std::{sync::Arc, time::Duration};
 
+use netlink_sys::Socket;
 use node::rules::{
     Family,
-    nftables::{Contents, Listing, diff, table},
+    nftables::{Contents, ElementChanges, Listing, diff, element_changes, table},
 };
 
-use super::command::{CommandError, Netns, run};
+use super::command::{CommandError, Netns, blocking, run};
 
 /// Longest time for one call. The first load of 10,000 Services takes a second; the limit is much
 /// higher for a busy host.
@@ -35,29 +38,55 @@ pub struct Nftables {
     shown: Option<Listing>,
     /// The number of the element at which the next check of a large table continues.
     next_element: usize,
+    /// The socket of the last change of elements, if that succeeded.
+    socket: Option<Socket>,
 }
 
 impl Nftables {
     /// The table of a namespace; changes nothing there.
     pub fn new(netns: Netns, family: Family) -> Self {
-        Self { netns, family, written: None, shown: None, next_element: 0 }
+        Self { netns, family, written: None, shown: None, next_element: 0, socket: None }
     }
 
     /// Makes the table hold `want`: writes the differences to the last write, or everything after a
     /// failure.
     pub async fn sync(&mut self, want: &Arc<Contents>) -> Result<(), CommandError> {
-        let text = match &self.written {
-            Some(written) => diff(written, want),
-            None => want.replace(&self.list().await?),
+        let before = match self.written.take() {
+            Some(written) => written,
+            None => self.begin(want).await?,
         };
-        if !text.is_empty() {
-            let before = self.written.take();
-            self.load(&text).await?;
-            if !before.is_some_and(|before| before.has_chains_of(want)) {
-                self.shown = None;
-            }
+        match element_changes(&before, want) {
+            Some(changes) if changes.is_empty() => {}
+            Some(changes) => self.change(changes).await?,
+            None => self.load(&diff(&before, want)).await?,
+        }
+        if !before.has_chains_of(want) {
+            self.shown = None;
         }
         self.written = Some(want.clone());
+        Ok(())
+    }
+
+    /// Replaces whatever the table holds, and returns its new contents. Services that answer must
+    /// go on doing so, so only a new table gets its elements afterwards.
+    async fn begin(&mut self, want: &Arc<Contents>) -> Result<Arc<Contents>, CommandError> {
+        let found = self.list().await?;
+        let first = if found.is_empty() { Arc::new(want.frame()) } else { want.clone() };
+        self.shown = None;
+        self.load(&first.replace(&found)).await?;
+        Ok(first)
+    }
+
+    async fn change(&mut self, changes: Vec<ElementChanges>) -> Result<(), CommandError> {
+        const WHAT: &str = "a change of nftables' elements";
+        let (socket, family) = (self.socket.take(), self.family);
+        let change = move || {
+            let socket = socket.map_or_else(netlink::connect, Ok)?;
+            netlink::apply(&socket, family, changes).map(|()| socket)
+        };
+        let changed = blocking(&self.netns, WHAT, DEADLINE, change).await?;
+        let failed = |cause| CommandError::Start { program: WHAT.to_owned(), cause };
+        self.socket = Some(changed.map_err(failed)?);
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Sets of Services of all shapes, one after the other, as nftables maps in the real kernel.
 
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
 use model::Object;
 use node::rules::{Family, ProxyMode};
@@ -15,13 +15,16 @@ use proptest::{
 use serde_json::json;
 
 use super::{
-    super::nftables::Nftables,
+    super::{command::run, nftables::Nftables},
     lab::{Lab, may_run, object, slice},
     program_in,
 };
 
-/// Sets that are tried, at some 30 ms each.
+/// Sets that are tried, at some 100 ms each.
 const SETS: usize = 24;
+
+/// Longest time for one call of nft.
+const WITHIN: Duration = Duration::from_secs(60);
 
 /// One Service with its endpoints. Addresses and node ports come from small ranges, so that
 /// Services also want the same ones.
@@ -73,8 +76,45 @@ async fn any_set_follows_any_other() {
         let objects = vec(any_service(), 0..12).new_tree(&mut runner).unwrap().current().concat();
         for (family, nftables) in &mut tables {
             let table = program_in(*family, ProxyMode::Nftables, &objects).table.unwrap();
-            nftables.sync(&table).await.unwrap_or_else(|e| panic!("{e}: {objects:#?}"));
-            assert_eq!(nftables.check().await.unwrap(), Vec::<String>::new(), "{objects:#?}");
+            // Elements alone differ from the frame, and go over netlink in both directions.
+            for table in [table.clone(), Arc::new(table.frame()), table] {
+                nftables.sync(&table).await.unwrap_or_else(|e| panic!("{e:?}: {objects:#?}"));
+                assert_eq!(nftables.check().await.unwrap(), Vec::<String>::new(), "{objects:#?}");
+            }
         }
     }
+}
+
+/// Must not happen: a change that the kernel refuses counts as written, or is made in part.
+#[tokio::test]
+async fn many_elements_come_and_go_in_one_transaction() {
+    if !may_run() {
+        return;
+    }
+    let lab = Lab::new();
+    let service = |number: u32| {
+        let (name, address) = (format!("s{number}"), Ipv4Addr::from_bits(0x0a60_0100 + number));
+        let spec = json!({"clusterIP": address, "ports": [{"port": 80}]});
+        let service = json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec});
+        let endpoints = [10, 11, 12].map(|last| (Ipv4Addr::new(10, 244, 2, last), "n2"));
+        [object(service, "v1", "Service"), slice(&name, ("", 8080), "TCP", &endpoints)]
+    };
+    let table = |count| {
+        let objects: Vec<Object> = (0..count).flat_map(service).collect();
+        program_in(Family::Ipv4, ProxyMode::Nftables, &objects).table.unwrap()
+    };
+    let netns = lab.netns("node");
+    let nft = async |text| run(&netns, "nft", &["-f", "-"], text, WITHIN).await.unwrap();
+    let endpoints = async || nft("list map ip mainstay endpoints").await.matches("8080").count();
+    let mut nftables = Nftables::new(netns.clone(), Family::Ipv4);
+    // More than the buffer of a socket holds by default.
+    nftables.sync(&table(2000)).await.unwrap();
+    assert_eq!(endpoints().await, 6000);
+
+    nft("delete element ip mainstay services { 10.96.1.7 . 6 . 80 }").await;
+    let few = table(2);
+    nftables.sync(&few).await.unwrap_err();
+    assert_eq!(endpoints().await, 6000);
+    nftables.sync(&few).await.unwrap();
+    assert_eq!(endpoints().await, 6);
 }

@@ -7,6 +7,9 @@ use smol_str::SmolStr;
 
 use super::{super::Family, listing::Listing};
 
+/// The name of the agent's table in each family.
+pub const TABLE_NAME: &str = "mainstay";
+
 /// The nftables family and the name of the agent's table for a family of addresses. Everything in
 /// the table belongs to the agent.
 pub fn table(family: Family) -> &'static str {
@@ -25,7 +28,7 @@ pub(super) struct Collection {
     /// `map` or `set`.
     pub(super) kind: &'static str,
     /// `type ipv4_addr . ipv4_addr`
-    definition: SmolStr,
+    pub(super) definition: SmolStr,
     /// The data by key, both as `nft -n` prints them; elements of sets have no data.
     pub(super) elements: OrdMap<String, String>,
 }

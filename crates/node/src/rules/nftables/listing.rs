@@ -58,6 +58,11 @@ impl Listing {
         listing
     }
 
+    /// Whether there is no table, or nothing in it.
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
     /// The names of the chains, and the kinds and names of the maps and sets.
     pub(super) fn names(&self) -> (Vec<&str>, Vec<(&str, &str)>) {
         let all = self.parts.keys().map(|(kind, name)| (kind.as_str(), name.as_str()));

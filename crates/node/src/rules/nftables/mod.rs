@@ -1,8 +1,9 @@
 //! Services as maps of nftables.
 //!
 //! In: the ports of all Services and the host ports of this node's pods. Out: the [`Contents`] of a
-//! table of our own. [`diff`] writes the text that changes one value into another, and [`Listing`]
-//! is what the kernel holds. Called by `rules::build` in the mode `nftables`.
+//! table of our own. [`diff`] writes the text that changes one value into another,
+//! [`element_changes`] the same without text where only elements differ, and [`Listing`] is what
+//! the kernel holds. Called by `rules::build` in the mode `nftables`.
 //!
 //! The number of rules does not depend on the number of Services, so a new connection costs the
 //! same for the first and for the last one, and a change sends only its elements. A *front* is an
@@ -36,6 +37,7 @@
 //! packet; the numbers of the hooks say which see it first.
 
 mod contents;
+mod elements;
 mod fixed_chains;
 mod listing;
 
@@ -45,7 +47,8 @@ use std::{
     sync::LazyLock,
 };
 
-pub use contents::{Contents, diff, table};
+pub use contents::{Contents, TABLE_NAME, diff, table};
+pub use elements::{Data, ElementChanges, element_changes};
 pub use listing::Listing;
 use model::Cidr;
 use smol_str::{SmolStr, format_smolstr};
@@ -64,8 +67,7 @@ fn collections(family: Family) -> [(&'static str, &'static str, String); 15] {
     let front = format!("type {address} . inet_proto . inet_service");
     let verdicts = || format!("{front} : verdict");
     // nft adds to each rule that reads the map a condition for the protocol of the ports; with `th
-    // dport` as data, nft 1.0.6 refuses all later changes. So keys need no protocol, which shortens
-    // the elements that take most of a full load.
+    // dport` as data, nft 1.0.6 refuses all later changes. So keys need no protocol.
     let endpoints = |protocol: &str| {
         let target = format!("{ip} daddr . {protocol} dport");
         format!("typeof {target} . numgen random mod 2 : {target}")
