@@ -135,6 +135,7 @@ impl Log {
                 "conditions": [{ "type": "Ready", "status": "True" }],
             }),
             pod_range: String::new(),
+            merged: None,
         }]);
     }
 

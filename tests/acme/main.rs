@@ -124,7 +124,8 @@ async fn server(dir: &std::path::Path, authority: &Authority, node: &NodeName) -
         json!({ "type": "IngressReady", "status": "True", "lastTransitionTime": now.to_time() });
     let status = json!({ "conditions": [condition] });
     let (labels, pod_range) = (Default::default(), String::new());
-    let observed = Command::ObserveNode { node: node.clone(), labels, status, pod_range };
+    let observed =
+        Command::ObserveNode { node: node.clone(), labels, status, pod_range, merged: None };
     let ingress = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
         "metadata": {

@@ -23,7 +23,7 @@ use kinds::Strictness;
 use model::{CommitId, CommitName, Key, NodeName, Object, Problem, RequestId, Timestamp};
 use report::{LogFacts, NodeVerdict, PlanReport, Sample, Spread};
 use serde_json::{Value, json};
-use state::{Adopt, Command, DesiredObject, Entry, MAIN_SOURCE, Op, Origin, Outcome, State, View};
+use state::{Adopt, Command, DesiredObject, MAIN_SOURCE, Op, Origin, Outcome, State, View};
 use tokio::sync::watch;
 use tower::{Service, ServiceExt};
 use trust::TokenKey;
@@ -94,7 +94,9 @@ impl Fake {
     /// Applies commands as the log would.
     pub(super) fn apply(&self, commands: Vec<Command>) -> Vec<Outcome> {
         let mut state = self.state.lock().unwrap();
-        let outcomes = state.apply(Entry::new(RequestId(self.random()), self.now(), commands));
+        let (draft, id) = (state::Draft::new(commands), RequestId(self.random()));
+        let entry = draft.entry(state.view(), id, self.now(), state::LOG_VERSION);
+        let outcomes = state.apply(entry);
         self.views.send_replace(state.view().clone());
         outcomes
     }
@@ -133,6 +135,7 @@ impl Fake {
             commit,
             part: 0,
             parts: 1,
+            merged: None,
         }))]);
         assert!(matches!(outcomes[..], [Outcome::Done(_)]), "{outcomes:?}");
     }

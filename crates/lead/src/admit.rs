@@ -9,6 +9,10 @@ use plan::delivery::{
 };
 use state::{Command, Outcome, Refusal, View};
 
+/// Most times that the parts of a commit are written again, because one of its objects changed
+/// between the first and the last.
+const RESTARTS_MAX: u32 = 3;
+
 /// The next work for a rendered commit.
 #[derive(Clone, Debug)]
 pub enum AdmissionWork {
@@ -40,6 +44,9 @@ pub struct Admission {
     /// The commands that come before those of the commit.
     first: Vec<Command>,
     entries: VecDeque<Vec<Command>>,
+    /// The parts of the commit, for a restart.
+    parts: Vec<Command>,
+    restarts: u32,
     step: Step,
 }
 
@@ -56,7 +63,7 @@ impl Admission {
     /// come before its own.
     pub fn new(view: &View, candidate: Candidate, first: Vec<Command>) -> Self {
         let (view, entries) = (view.clone(), VecDeque::new());
-        Self { view, candidate, first, entries, step: Step::Begin }
+        Self { view, candidate, first, entries, parts: Vec::new(), restarts: 0, step: Step::Begin }
     }
 
     /// The next work, if some is left.
@@ -76,6 +83,8 @@ impl Admission {
         if self.step == Step::Judge {
             if candidate.problems.is_empty() {
                 let commands = intake::admit(view, candidate, now)?;
+                let parts = commands.iter().filter(|command| matches!(command, Command::Adopt(_)));
+                self.parts = parts.cloned().collect();
                 // The commands have the objects now, and a large commit has many.
                 candidate.wanted = Vec::new();
                 let all = self.first.drain(..).chain(commands);
@@ -96,14 +105,21 @@ impl Admission {
     }
 
     /// Notes the outcomes of the last entry. When State refuses a part of the commit for its
-    /// content, the commit is refused with the problems that `explain` makes of the reasons; other
-    /// refusals are errors.
+    /// content, the commit is refused with the problems that `explain` makes of the reasons. An
+    /// outdated commit begins again; other refusals are errors.
     pub fn ended(
         &mut self,
         outcomes: Vec<Outcome>,
         explain: impl Fn(Vec<Problem>) -> Vec<Problem>,
     ) -> Result<(), Refusal> {
-        let problems = problems_of(outcomes)?;
+        let problems = match problems_of(outcomes) {
+            Err(Refusal::Outdated { .. }) if self.restarts < RESTARTS_MAX => {
+                self.restarts += 1;
+                self.entries = self.parts.iter().map(|part| vec![part.clone()]).collect();
+                return Ok(());
+            }
+            other => other?,
+        };
         if !problems.is_empty() {
             self.step = Step::Judge;
             self.refuse(explain(problems));

@@ -77,6 +77,7 @@ impl Batch {
     fn push(&mut self, object: Object, expect: Expect, part: Part) {
         // The first operation on an object changes its revision, so later ones do not check it.
         let first = self.put.insert(object.key().clone());
+        debug_assert!(first || part == Part::Status, "a proposer merges only with what is stored");
         let expect = if first { expect } else { Expect::Any };
         self.ops.push(Op::Put { object, expect, part });
     }

@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use model::RequestId;
-use raft::{Member, Node, NodeId, ProposeError, ReadError, Role};
+use model::{RequestId, Revision};
+use raft::{FORMAT_MIN, Member, Node, NodeId, ProposeError, ReadError, Role};
 use rustls::ClientConfig;
-use state::{Command, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, View, merged};
+use state::{Command, Draft, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, View};
 use tokio::sync::watch;
 
 use super::{clock, machine::StateMachine};
@@ -98,7 +98,30 @@ impl Store {
     /// An entry whose result is uncertain is proposed again with the same request id, so it is
     /// applied only once. When another server leads by then, the result stays uncertain.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
-        let bytes = self.encoded(commands, Purpose::Upkeep)?;
+        self.write(commands, Purpose::Upkeep).await
+    }
+
+    /// Proposes the commands, and merges them again while their objects change meanwhile.
+    async fn write(
+        &self,
+        commands: Vec<Command>,
+        purpose: Purpose,
+    ) -> Result<Vec<Outcome>, ProposeError> {
+        let mut draft = Draft::new(self.quota.without_events(&self.view(), commands));
+        loop {
+            let bytes = self.encoded(&draft, purpose)?;
+            let outcomes = match purpose {
+                Purpose::Upkeep => self.propose_here(bytes).await?,
+                Purpose::Content => self.propose_at_leader(bytes).await?,
+            };
+            match draft.again(&outcomes) {
+                Some(revision) if self.shows(revision).await => {}
+                _ => return Ok(outcomes),
+            }
+        }
+    }
+
+    async fn propose_here(&self, bytes: Vec<u8>) -> Result<Vec<Outcome>, ProposeError> {
         let mut fate = Fate::default();
         for _ in 0..PROPOSE_TRIES_MAX {
             match self.node.propose(bytes.clone()).await {
@@ -128,7 +151,10 @@ impl Store {
         &self,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ProposeError> {
-        let bytes = self.encoded(commands, Purpose::Content)?;
+        self.write(commands, Purpose::Content).await
+    }
+
+    async fn propose_at_leader(&self, bytes: Vec<u8>) -> Result<Vec<Outcome>, ProposeError> {
         let mut fate = Fate::default();
         for _ in 0..HOPS_MAX {
             let proposed = match self.node.propose(bytes.clone()).await {
@@ -153,17 +179,18 @@ impl Store {
 
     /// An entry with a new request id, as the bytes that the log holds, in the newest format that
     /// all servers read. An error when State has no room for it.
-    fn encoded(&self, commands: Vec<Command>, purpose: Purpose) -> Result<Vec<u8>, ProposeError> {
-        let view = self.view();
-        let commands = self.quota.without_events(&view, commands);
-        let plain = commands.clone();
-        let merged = merged(&view, commands, self.node.format());
-        if let Some(why) = self.quota.refusal(&view, &merged, purpose) {
+    fn encoded(&self, draft: &Draft, purpose: Purpose) -> Result<Vec<u8>, ProposeError> {
+        let (view, id, at) = (self.view(), RequestId(rand::random()), clock::now());
+        let entry = draft.entry(&view, id, at, self.node.format());
+        if let Some(why) = self.quota.refusal(&view, &entry.commands, purpose) {
             return Err(ProposeError::NoRoom(why));
         }
-        let merged = encoded(merged)?;
+        let bytes = encoded(&entry)?;
         // Merged objects have a few fields more, which may be too many for a large entry.
-        if merged.len() > ENTRY_BYTES_MAX { encoded(plain) } else { Ok(merged) }
+        match bytes.len() > ENTRY_BYTES_MAX {
+            true => encoded(&draft.entry(&view, id, at, FORMAT_MIN)),
+            false => Ok(bytes),
+        }
     }
 
     /// Proposes an entry that another server made. Leader only.
@@ -179,21 +206,22 @@ impl Store {
             Outcome::Refused(_) => None,
         });
         let Some(newest) = done.max() else { return Ok(outcomes) };
+        // Otherwise the entry is applied, but this View does not show it.
+        if self.shows(newest).await { Ok(outcomes) } else { Err(ProposeError::Uncertain) }
+    }
+
+    /// Waits until the View has a revision; returns whether it came in time.
+    async fn shows(&self, revision: Revision) -> bool {
         let mut views = self.views.clone();
         let limit = Duration::from_secs(SHOWN_SECONDS_MAX);
-        let shown = views.wait_for(|view| view.revision() >= newest);
-        match tokio::time::timeout(limit, shown).await {
-            Ok(Ok(_)) => Ok(outcomes),
-            // The entry is applied, but this View does not show it.
-            Ok(Err(_)) | Err(_) => Err(ProposeError::Uncertain),
-        }
+        let shown = views.wait_for(|view| view.revision() >= revision);
+        tokio::time::timeout(limit, shown).await.is_ok_and(|shown| shown.is_ok())
     }
 }
 
-/// An entry with a new request id, as the bytes that the log holds.
-fn encoded(commands: Vec<Command>) -> Result<Vec<u8>, ProposeError> {
-    let entry = Entry::new(RequestId(rand::random()), clock::now(), commands);
-    serde_json::to_vec(&entry).map_err(|e| ProposeError::Refused(e.to_string()))
+/// An entry as the bytes that the log holds.
+fn encoded(entry: &Entry) -> Result<Vec<u8>, ProposeError> {
+    serde_json::to_vec(entry).map_err(|e| ProposeError::Refused(e.to_string()))
 }
 
 /// The results of the failed attempts to propose an entry.

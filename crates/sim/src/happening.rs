@@ -1,11 +1,11 @@
 //! The events of a world.
 
 use model::{
-    NodeName, RequestId, Revision, Timestamp,
+    NodeName, Revision,
     session::{ToAgent, ToServer},
 };
 use node::pods::Effect;
-use state::{Command, Outcome};
+use state::{Entry, Outcome};
 
 use super::{history::Deed, machine::Ending};
 
@@ -26,9 +26,7 @@ pub(super) struct Request {
 /// An entry whose proposer has no answer, and proposes it again.
 #[derive(Clone, Debug)]
 pub(super) struct Repeat {
-    pub(super) id: RequestId,
-    pub(super) at: Timestamp,
-    pub(super) commands: Vec<Command>,
+    pub(super) entry: Entry,
     /// The outcomes of the first time, which each repetition has.
     pub(super) outcomes: Vec<Outcome>,
     /// The number of clusters before the one that has the entry.

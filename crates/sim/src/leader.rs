@@ -6,7 +6,7 @@ use kinds::{GitReference, GitSourceSpec};
 use lead::{PlanRefusal, ServerFacts, SessionWork};
 use model::{NodeName, RequestId, Timestamp, session::ToAgent};
 use rand::Rng;
-use state::{ClusterConfig, Command, Outcome, View};
+use state::{ClusterConfig, Command, Draft, Entry, Outcome, View};
 
 use super::{
     chat::Chat,
@@ -29,6 +29,9 @@ const SERVERS_EVERY: Duration = Duration::from_secs(10);
 
 /// Most rounds in a row without a pause: a controller that never stops planning is a bug.
 const ROUNDS_MAX: u32 = 300;
+
+/// With chaos, one of so many entries is made while another comes in.
+const RACED_EVERY: u128 = 5;
 
 /// The source that the cluster follows.
 pub(super) fn source() -> GitSourceSpec {
@@ -135,27 +138,38 @@ impl World {
         }
     }
 
-    /// Proposes commands in one entry. Also counts down `fuse`, which can stop the leader after any
-    /// entry.
+    /// Proposes commands in one entry, and again when that is outdated. With chaos, some are merged
+    /// with a View that lacks the last entry.
     pub(super) fn propose(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
-        self.use_disks();
+        let mut draft = Draft::new(commands);
+        let mut may_race = self.chaos;
+        loop {
+            self.use_disks();
+            self.view().ok_or(NotLeader)?;
+            let id = RequestId(self.random_u128());
+            let is_raced = std::mem::take(&mut may_race) && id.0.is_multiple_of(RACED_EVERY);
+            let entry = self.log.entry(&draft, (id, self.clocks().now), is_raced)?;
+            let outcomes = self.append(entry)?;
+            if draft.again(&outcomes).is_none() {
+                return Ok(outcomes);
+            }
+            if !is_raced {
+                self.fail(format!("an entry from the newest View is outdated: {outcomes:?}"));
+            }
+        }
+    }
+
+    /// Proposes one entry. Also counts down `fuse`, which can stop the leader after any entry.
+    fn append(&mut self, entry: Entry) -> Result<Vec<Outcome>, NotLeader> {
         let before = self.view().ok_or(NotLeader)?;
-        let id = RequestId(self.random_u128());
-        let (slow, at) = (self.chaos, self.clocks().now);
-        let rng = &mut self.rng;
+        let (slow, rng) = (self.chaos, &mut self.rng);
         let mut late = || slow && rng.random_ratio(1, 4);
-        let outcomes = self.log.propose(id, at, commands.clone(), &mut late)?;
+        let outcomes = self.log.propose(&entry, &mut late)?;
         if let Some(after) = self.view() {
             self.observe(&before, &after);
         }
         if slow {
-            self.repeat_some(Repeat {
-                id,
-                at,
-                commands,
-                outcomes: outcomes.clone(),
-                cluster: self.clusters,
-            });
+            self.repeat_some(Repeat { entry, outcomes: outcomes.clone(), cluster: self.clusters });
         }
         self.changed();
         self.examine_log();
@@ -186,15 +200,15 @@ impl World {
 
     /// Proposes an entry again, which must change nothing.
     pub(super) fn repeat(&mut self, repeat: Repeat) {
-        let Repeat { mut id, at, commands, outcomes, cluster } = repeat;
+        let Repeat { mut entry, outcomes, cluster } = repeat;
         if self.planted == Some(Defect::ForgottenRequest) {
-            id = RequestId(self.random_u128());
+            entry.id = RequestId(self.random_u128());
         }
         if cluster != self.clusters {
             return;
         }
         // Without a leader, the proposer would try once more.
-        let Ok(again) = self.log.propose(id, at, commands, || false) else { return };
+        let Ok(again) = self.log.propose(&entry, || false) else { return };
         if again != outcomes {
             self.fail(format!("a repeated entry gave {again:?} after {outcomes:?}"));
         }

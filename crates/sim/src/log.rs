@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use model::{RequestId, Timestamp, fnv1a, fnv1a_from};
 use state::{
-    Command, Entry, LOG_VERSION, OutboxItem, Outcome, Severity, State, View, Violation, check,
-    check_step, merged,
+    Draft, Entry, LOG_VERSION, OutboxItem, Outcome, Severity, State, View, Violation, check,
+    check_step,
 };
 
 use super::defect::Defect;
@@ -86,6 +86,8 @@ pub(super) struct Log {
     /// The number of entries between two checks of all invariants, which read all objects. The
     /// changed objects are checked after each entry.
     pub(super) examine_every: usize,
+    /// The leader's View before the last entry.
+    previous: View,
     /// The newest snapshot that a server made, which the others need not make again.
     newest: Option<(Arc<[u8]>, usize)>,
     /// A fault that a test has planted.
@@ -176,21 +178,30 @@ impl Log {
         }
     }
 
+    /// The entry of a draft. `is_raced` says that another entry came in while it was made.
+    pub(super) fn entry(
+        &self,
+        draft: &Draft,
+        (id, at): (RequestId, Timestamp),
+        is_raced: bool,
+    ) -> Result<Entry, NotLeader> {
+        let leader = self.leader.filter(|_| self.can_write()).ok_or(NotLeader)?;
+        let view = if is_raced { &self.previous } else { self.servers[leader].state.view() };
+        // Every second entry is written as if a server of an older release were among the members.
+        let format = [LOG_VERSION, 1, LOG_VERSION, 2][(id.0 % 4) as usize];
+        Ok(draft.entry(view, id, at, format))
+    }
+
     /// Appends an entry and applies it on the leader. `late` selects followers that store the entry
     /// later, as long as a majority has it at once.
     pub(super) fn propose(
         &mut self,
-        id: RequestId,
-        at: Timestamp,
-        commands: Vec<Command>,
+        entry: &Entry,
         mut late: impl FnMut() -> bool,
     ) -> Result<Vec<Outcome>, NotLeader> {
         let leader = self.leader.filter(|_| self.can_write()).ok_or(NotLeader)?;
-        // Every second entry is written as if a server of an older release were among the members.
-        let version = if id.0.is_multiple_of(2) { LOG_VERSION } else { 1 };
-        let commands = merged(self.servers[leader].state.view(), commands, version);
-        let entry = Entry::new(id, at, commands);
-        let bytes = serde_json::to_vec(&entry).unwrap_or_else(|e| panic!("{entry:?}: {e}"));
+        self.previous = self.servers[leader].state.view().clone();
+        let bytes = serde_json::to_vec(entry).unwrap_or_else(|e| panic!("{entry:?}: {e}"));
         match serde_json::from_slice(&bytes) {
             Ok(entry) => self.entries.push(entry),
             Err(error) => {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kinds::{Commit, GitSource};
-use model::{CommitId, Key, Problem};
+use model::{CommitId, Key, Object, Problem};
 use smol_str::SmolStr;
 
 use super::{
     apply::{Context, State},
-    command::{Adopt, DesiredObject, Expect, Refusal},
-    merge::{Writer, is_made_anew, revision_of, wanted},
+    command::{Adopt, Base, DesiredObject, Expect, Refusal},
+    merge::{Writer, is_made_anew, wanted},
     view::{Head, is_hook},
 };
 use crate::MAIN_SOURCE;
@@ -33,6 +33,8 @@ impl State {
             let text = format!("part {} of {} came out of order", adopt.part, adopt.parts);
             return Err(Refusal::Misplaced(text));
         }
+        // An earlier part may be of an older version, whose objects are merged here.
+        context.is_final &= staged().all(|part| part.merged.is_some());
         let last = adopt.part + 1 == adopt.parts;
         self.staged.push(lean(adopt));
         if !last {
@@ -57,18 +59,20 @@ impl State {
     ) -> Result<(), Refusal> {
         let mut problems = Vec::new();
         for part in parts {
+            let merged = part.merged.unwrap_or_default();
             if part.part == 0 {
                 let record = &part.record;
                 // The `Commit` object is written here. The object of another source belongs to the
                 // main source, so only its status is written.
                 if record.key().is::<Commit>() {
-                    self.put(record.key(), record.value(), Expect::Any, Writer::Owner, context)?;
+                    self.put_record(record, merged.record, context)?;
                 }
                 self.put_status(record, Expect::Any)?;
                 part.git_source
                     .iter()
                     .try_for_each(|git_source| self.put_status(git_source, Expect::Any))?;
             }
+            problems.extend(merged.problems);
             let sources: Vec<Key> =
                 part.deletes.iter().filter(|key| key.is::<GitSource>()).cloned().collect();
             for key in part.deletes {
@@ -97,6 +101,20 @@ impl State {
         let revision = self.view.revision;
         self.view.heads.insert(source, Head { commit, at: context.at, revision });
         Ok(())
+    }
+
+    fn put_record(
+        &mut self,
+        record: &Object,
+        merged: Option<(Object, Base)>,
+        context: &mut Context,
+    ) -> Result<(), Refusal> {
+        let (key, writer) = (record.key(), Writer::Owner);
+        let live = self.view.objects.get(key).cloned();
+        match merged.filter(|(_, base)| base.fits(live.as_ref())) {
+            Some((new, _)) => self.put_merged(key, new.value(), live.as_ref(), writer, context),
+            None => self.put(key, record.value(), Expect::Any, writer, context),
+        }
     }
 
     /// Releases a source after its object was written, if the object is gone, or if its units now
@@ -129,8 +147,7 @@ impl State {
         context: &mut Context,
     ) -> Result<(), Refusal> {
         let live = self.view.objects.get(desired.object.key()).cloned();
-        // An object that changed after the proposer read it is merged once more.
-        let base = desired.base.filter(|base| base.revision == revision_of(live.as_ref()));
+        let base = desired.base.filter(|base| base.fits(live.as_ref()));
         let value = match base {
             Some(_) => desired.object.value(),
             None => wanted(&desired, live.as_ref()),
@@ -163,12 +180,7 @@ impl State {
         };
         match put {
             Err(Refusal::Invalid { problems: found }) => {
-                problems.extend(found.into_iter().map(|p| Problem {
-                    file: origin.file.clone(),
-                    line: origin.line,
-                    message: origin.explain(&p.message),
-                    ..p
-                }));
+                problems.extend(found.into_iter().map(|problem| origin.locate(problem)));
             }
             other => other?,
         }

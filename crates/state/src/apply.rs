@@ -17,12 +17,15 @@ use serde_json::{Value, json};
 use super::{
     allocate,
     command::{
-        Adopt, Command, Entry, Expect, LOG_VERSION, NewEvent, Op, OutboxItem, Outcome, Part,
-        PodReport, Refusal,
+        Adopt, Command, Entry, Expect, FINAL_SINCE, LOG_VERSION, NewEvent, Op, OutboxItem, Outcome,
+        Part, PodReport, Refusal,
     },
     event,
     index::{COOL_TOGETHER, WARM_CHANGES},
-    merge::{Writer, has_finalizers, merge, parsed, revision_of, shapeless, with_status},
+    merge::{
+        Writer, has_finalizers, is_built_in, merge, new_node, parsed, revision_of, shapeless,
+        with_status,
+    },
     view::{Change, ClusterConfig, Ending, HISTORY_MAX, View},
 };
 
@@ -66,6 +69,8 @@ pub(super) struct Context {
     pub(super) at: Timestamp,
     id: RequestId,
     uids: u64,
+    /// Whether the objects of built-in kinds are stored as the proposer merged them, or not at all.
+    pub(super) is_final: bool,
 }
 
 impl Context {
@@ -95,7 +100,8 @@ impl State {
         Self { view: view.clone(), cooled: DropMark::at(Revision(u64::MAX / 2)), ..Self::default() }
     }
 
-    /// Applies one entry: every command in order, each completely or not at all.
+    /// Applies one entry: every command in order, each completely or not at all. When one is
+    /// [outdated](Refusal::Outdated), none is applied, so that the proposer can repeat them all.
     ///
     /// An entry whose id was applied before returns its old outcomes and changes nothing.
     pub fn apply(&mut self, entry: Entry) -> Vec<Outcome> {
@@ -110,10 +116,10 @@ impl State {
             return outcomes.clone();
         }
         self.version = self.version.max(entry.version);
-        let mut context = Context { at: entry.at, id: entry.id, uids: 0 };
+        let is_final = entry.version >= FINAL_SINCE;
+        let mut context = Context { at: entry.at, id: entry.id, uids: 0, is_final };
         self.view.applied_at = self.view.applied_at.max(entry.at);
-        let commands = entry.commands.into_iter();
-        let outcomes: Vec<_> = commands.map(|c| self.transact(c, &mut context)).collect();
+        let outcomes = self.transact_all(entry.commands, &mut context);
         self.remember(entry.id, outcomes.clone());
         self.cool();
         outcomes
@@ -143,6 +149,25 @@ impl State {
         }
     }
 
+    fn transact_all(&mut self, commands: Vec<Command>, context: &mut Context) -> Vec<Outcome> {
+        let (count, revision) = (commands.len(), self.view.revision);
+        // A single command takes itself back.
+        let before = (count > 1).then(|| (self.view.clone(), self.outbox_next));
+        let mut outcomes = Vec::with_capacity(count);
+        for command in commands {
+            match self.transact(command, context) {
+                Outcome::Refused(Refusal::Outdated { key, .. }) => {
+                    if let Some(before) = before {
+                        (self.view, self.outbox_next) = before;
+                    }
+                    return vec![Outcome::Refused(Refusal::Outdated { key, revision }); count];
+                }
+                outcome => outcomes.push(outcome),
+            }
+        }
+        outcomes
+    }
+
     /// Runs one command; a refused command changes nothing.
     fn transact(&mut self, command: Command, context: &mut Context) -> Outcome {
         let (view, outbox_next) = (self.view.clone(), self.outbox_next);
@@ -166,8 +191,14 @@ impl State {
             Command::Observe { node, pods } => {
                 pods.into_iter().try_for_each(|pod| self.observe(&node, pod, context))
             }
-            Command::ObserveNode { node, labels, status, pod_range } => {
-                self.observe_node(&node, labels, status, &pod_range, context)
+            Command::ObserveNode { node, labels, status, pod_range, merged } => {
+                match self.view.objects.get(&Key::of::<Node>("", node.as_str())).cloned() {
+                    Some(live) => self.observe_node(&live, labels, status),
+                    None => {
+                        let wanted = new_node(&node, &labels, &status);
+                        self.register_node(&node, wanted, merged, &pod_range, context)
+                    }
+                }
             }
             Command::Enqueue(item) => {
                 self.enqueue(item);
@@ -228,6 +259,7 @@ impl State {
                 Ok(())
             }
             Op::Event(new) => self.event(&new, context),
+            Op::Refuse(refusal) => Err(refusal),
         }
     }
 
@@ -243,7 +275,8 @@ impl State {
         }
     }
 
-    /// Creates or replaces an object, except its status.
+    /// Creates or replaces an object, except its status, that its proposer has not merged with the
+    /// stored version.
     pub(super) fn put(
         &mut self,
         key: &Key,
@@ -253,12 +286,14 @@ impl State {
         context: &mut Context,
     ) -> Result<(), Refusal> {
         let live = self.expected(key, expect)?;
+        if context.is_final && is_built_in(key) {
+            return Err(Refusal::Outdated { key: key.clone(), revision: self.view.revision });
+        }
         let value = merge(&self.view, key, wanted, live.as_ref(), writer)?;
         self.put_merged(key, value, live.as_ref(), writer, context)
     }
 
     /// As [`put`](Self::put), for an object that its proposer merged with the version at `base`.
-    /// When the object has changed since, it is merged once more.
     fn put_since(
         &mut self,
         object: &Object,
@@ -495,26 +530,13 @@ impl State {
         self.set(value)
     }
 
-    /// Stores an agent's report about its node, and creates the Node object for a new node.
+    /// Stores an agent's report about its node.
     fn observe_node(
         &mut self,
-        node: &NodeName,
+        live: &Object,
         labels: model::Labels,
         status: Value,
-        pod_range: &str,
-        context: &mut Context,
     ) -> Result<(), Refusal> {
-        let key = Key::of::<Node>("", node.as_str());
-        let Some(live) = self.view.objects.get(&key).cloned() else {
-            let mut value = json!({
-                "apiVersion": "v1", "kind": "Node", "spec": {}, "status": status,
-                "metadata": { "name": node.as_str(), "labels": labels },
-            });
-            if self.view.is_free_pod_range(pod_range) {
-                value["spec"]["podCIDR"] = pod_range.into();
-            }
-            return self.register_node(&parsed(&value, &key)?, context);
-        };
         let mut value = live.value();
         for (name, label) in labels {
             value["metadata"]["labels"][name] = label.into();
@@ -528,13 +550,30 @@ impl State {
         let value = event::count(self.view.objects.get(&key), new, context.at);
         match self.view.objects.contains_key(&key) {
             true => self.set(value),
-            false => self.put(&key, value, Expect::Absent, Writer::Owner, context),
+            false => self.put_merged(&key, value, None, Writer::Owner, context),
         }
     }
 
-    fn register_node(&mut self, node: &Object, context: &mut Context) -> Result<(), Refusal> {
-        self.put(node.key(), node.value(), Expect::Absent, Writer::Owner, context)?;
-        self.put_status(node, Expect::Any)
+    /// Creates the Node object of a new node, with the pod range that it asks for if that is free.
+    fn register_node(
+        &mut self,
+        node: &NodeName,
+        wanted: Value,
+        merged: Option<Object>,
+        pod_range: &str,
+        context: &mut Context,
+    ) -> Result<(), Refusal> {
+        let key = Key::of::<Node>("", node.as_str());
+        let report = parsed(&wanted, &key)?;
+        let mut value = merged.as_ref().map_or(wanted, Object::value);
+        if self.view.is_free_pod_range(pod_range) {
+            value["spec"]["podCIDR"] = pod_range.into();
+        }
+        match merged {
+            Some(_) => self.put_merged(&key, value, None, Writer::Owner, context)?,
+            None => self.put(&key, value, Expect::Absent, Writer::Owner, context)?,
+        }
+        self.put_status(&report, Expect::Any)
     }
 
     /// Stores an object that its owner wrote.

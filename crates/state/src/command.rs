@@ -15,13 +15,16 @@ use super::view::{ClusterConfig, Origin, main_source};
 /// replica must not guess their meaning.
 ///
 /// Version 3 has no new entries: its servers also read a log that is encrypted on their disk.
-pub const LOG_VERSION: u16 = 3;
+pub const LOG_VERSION: u16 = 4;
 
 /// The version of all entries that use nothing newer.
 const FIRST_VERSION: u16 = 1;
 
 /// The first version whose entries have merged objects ([`Part::Merged`], [`Base`]).
 pub(super) const MERGED_SINCE: u16 = 2;
+
+/// The first version in whose entries no object of a built-in kind is merged when it is applied.
+pub(super) const FINAL_SINCE: u16 = 4;
 
 /// Most bytes of one log entry. A larger commit is sent in parts, which become visible together.
 /// With 1 MiB, an entry takes less than a heartbeat interval on a 100 Mbit/s link, and the memory
@@ -32,7 +35,7 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Entry {
-    /// The oldest version that has all of the commands. The proposer uses no newer ones than all
+    /// The version by whose rules the entry is applied. The proposer uses no newer one than all
     /// servers read.
     pub version: u16,
     /// Random bits from the proposer. An entry whose id was applied before returns its old outcomes
@@ -45,10 +48,10 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// An entry with the version that its commands need.
+    /// An entry of the first version, whose objects are merged when it is applied. Entries for the
+    /// log come from a [`Draft`](super::Draft).
     pub fn new(id: RequestId, at: Timestamp, commands: Vec<Command>) -> Self {
-        let version = commands.iter().map(Command::version).max().unwrap_or(FIRST_VERSION);
-        Self { version, id, at, commands }
+        Self { version: FIRST_VERSION, id, at, commands }
     }
 }
 
@@ -92,6 +95,9 @@ pub enum Command {
         /// The pod range that a new Node asks for; if it is taken, the Node gets another one.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         pod_range: String,
+        /// The Node object of a new node, as the proposer has made it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        merged: Option<Object>,
     },
     /// Adds an item to the outbox.
     Enqueue(OutboxItem),
@@ -120,20 +126,6 @@ impl From<ObservedPod> for PodReport {
     fn from(ObservedPod { key, uid, status, gone }: ObservedPod) -> Self {
         // A status is plain data, so its conversion to JSON cannot fail.
         Self { key, uid, status: serde_json::to_value(status).unwrap_or_default(), gone }
-    }
-}
-
-impl Command {
-    /// The version of the log that first had everything in this command.
-    fn version(&self) -> u16 {
-        let is_merged = match self {
-            Self::Write(ops) => {
-                ops.iter().any(|op| matches!(op, Op::Put { part: Part::Merged(_), .. }))
-            }
-            Self::Adopt(adopt) => adopt.upserts.iter().any(|desired| desired.base.is_some()),
-            _ => false,
-        };
-        if is_merged { MERGED_SINCE } else { FIRST_VERSION }
     }
 }
 
@@ -187,6 +179,19 @@ pub struct Adopt {
     pub part: u32,
     /// The number of parts; the commit becomes visible with the last one.
     pub parts: u32,
+    /// The proposer's results that are not in `upserts`; absent in entries before version 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merged: Option<MergeResult>,
+}
+
+/// What a proposer found when it merged a part of a commit.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MergeResult {
+    /// The merged `Commit` object, with the first part.
+    pub record: Option<(Object, Base)>,
+    /// The reasons why objects cannot change as the commit says; these are not among the upserts.
+    pub problems: Vec<Problem>,
 }
 
 /// One object of a commit, and its origin.
@@ -210,6 +215,10 @@ pub struct Base {
     pub revision: Revision,
     /// Whether the stored object is removed first: a Job or a hook that runs again.
     pub is_anew: bool,
+    /// A hash of the stored object without its status, when the merged one fits any status: the
+    /// status of a workload may change many times while the parts of a commit are written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hash: Option<u64>,
 }
 
 impl DesiredObject {
@@ -249,7 +258,8 @@ pub enum Part {
     /// when the entry is applied.
     Whole,
     /// Everything except the status, merged by the proposer from the version at this revision, or
-    /// as a new object (0). When the object has another revision by now, it is merged again.
+    /// as a new object (0). When the object has another revision by now, the entry is
+    /// [outdated](Refusal::Outdated); up to version 3 the object is merged again.
     Merged(Revision),
 }
 
@@ -278,6 +288,8 @@ pub enum Op {
     },
     /// Records an event for users; a repetition of the event raises its count.
     Event(NewEvent),
+    /// Refuses the command, in place of a put whose object the proposer could not merge.
+    Refuse(Refusal),
 }
 
 /// An event before it is counted.
@@ -369,6 +381,14 @@ pub enum Refusal {
     Invalid {
         /// The mistakes.
         problems: Vec<Problem>,
+    },
+    /// An object was changed after the proposer merged it. Nothing of the entry was applied.
+    #[error("{key} was changed at the same time; please try again")]
+    Outdated {
+        /// The object.
+        key: Key,
+        /// The revision of State: a View from there on shows the change.
+        revision: Revision,
     },
     /// Another commit became the head in the meantime.
     #[error("the head is {found:?} by now")]

@@ -1,7 +1,7 @@
 //! Events and their counts: a repeated event raises a count instead of adding an object.
 
 use model::{GroupKind, Key, Object, Timestamp, fnv1a};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::command::NewEvent;
 
@@ -23,7 +23,7 @@ fn namespace(new: &NewEvent) -> &str {
     if new.regarding.namespace.is_empty() { "default" } else { &new.regarding.namespace }
 }
 
-/// The event after one more repetition at `at`.
+/// The event after one more repetition at `at`, as it is stored: no type of a release has a say.
 pub(super) fn count(before: Option<&Object>, new: &NewEvent, at: Timestamp) -> Value {
     if let Some(before) = before {
         let mut value = before.value();
@@ -36,19 +36,31 @@ pub(super) fn count(before: Option<&Object>, new: &NewEvent, at: Timestamp) -> V
     let (version, group) = ("v1", &about.kind.group);
     let api_version =
         if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-    let mut involved = json!({ "apiVersion": api_version, "kind": about.kind.kind, "name": about.name, "uid": new.uid });
-    if !about.namespace.is_empty() {
-        involved["namespace"] = about.namespace.as_str().into();
-    }
-    json!({
+    let involved = texts([
+        ("apiVersion", &api_version),
+        ("kind", &about.kind.kind),
+        ("namespace", &about.namespace),
+        ("name", &about.name),
+        ("uid", &new.uid),
+    ]);
+    let mut value = json!({
         "apiVersion": "v1", "kind": "Event",
         "metadata": { "name": key.name, "namespace": key.namespace },
         "involvedObject": involved,
         "type": if new.warning { "Warning" } else { "Normal" },
-        "reason": new.reason, "message": new.message,
-        "source": { "component": new.source },
+        "source": texts([("component", &new.source)]),
         "reportingComponent": new.source, "reportingInstance": "",
         "count": 1,
         "firstTimestamp": at.to_time(), "lastTimestamp": at.to_time(), "eventTime": null,
-    })
+    });
+    for (field, text) in texts([("reason", &new.reason), ("message", &new.message)]) {
+        value[field] = text;
+    }
+    value
+}
+
+/// The fields whose texts are not empty.
+fn texts<const N: usize>(fields: [(&str, &str); N]) -> Map<String, Value> {
+    let fields = fields.into_iter().filter(|(_, text)| !text.is_empty());
+    fields.map(|(field, text)| (field.to_owned(), text.into())).collect()
 }

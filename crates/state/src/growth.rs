@@ -115,12 +115,13 @@ fn growth(view: &View, command: &Command) -> Growth {
         Command::Write(ops) => {
             let creates = ops.iter().any(|op| match op {
                 Op::Put { object, .. } => view.object(object.key()).is_none(),
-                Op::Delete { .. } | Op::Event(_) => false,
+                Op::Delete { .. } | Op::Event(_) | Op::Refuse(_) => false,
             });
             let bytes = ops.iter().map(|op| match op {
                 Op::Put { object, .. } => size(object.bytes()) - stored(view, object.key()),
                 Op::Delete { key, .. } => -stored(view, key),
                 Op::Event(_) => EVENT_BYTES,
+                Op::Refuse(_) => 0,
             });
             Growth { bytes: bytes.sum(), creates }
         }

@@ -16,6 +16,7 @@ mod apply;
 mod check;
 mod cluster_ip;
 mod command;
+mod draft;
 mod event;
 mod growth;
 mod index;
@@ -31,12 +32,12 @@ pub use apply::State;
 pub use check::{Severity, Violation, check, check_step};
 pub use command::{
     Adopt, Base, Command, DesiredObject, ENTRY_BYTES_MAX, Entry, Expect, Keep, LOG_VERSION,
-    NewEvent, Notice, Op, OutboxItem, Outcome, Part, PodReport, Refusal,
+    MergeResult, NewEvent, Notice, Op, OutboxItem, Outcome, Part, PodReport, Refusal,
 };
+pub use draft::Draft;
 pub use event::DELETED;
 pub use growth::{Purpose, Quota};
 pub use kinds::is_part_pod;
-pub use merge::merged;
 pub use model::MAIN_SOURCE;
 pub use reading::Unreadable;
 pub use server_node::{NO_AGENT, has_agent};

@@ -2,18 +2,15 @@
 //! that it may not set.
 //!
 //! The result depends on the kinds of this release: their defaults, and the fields of their types.
-//! Servers of two releases would therefore store different objects. So the proposer of an entry
-//! merges its objects ([`merged`]), and every server stores the same bytes. Only an object that
-//! changed after its proposer read it is merged when the entry is applied.
-
-use std::collections::BTreeSet;
+//! So the proposer of an entry merges its objects ([`Draft`](super::Draft)). Applying merges only
+//! objects of custom kinds, which have neither, and those of entries before version 4.
 
 use k8s_openapi::api::{batch::v1::Job, core::v1::Namespace};
-use model::{Key, Object, Problem, Revision};
-use serde_json::Value;
+use model::{Key, Labels, NodeName, Object, Problem, Revision, fnv1a};
+use serde_json::{Value, json};
 
 use super::{
-    command::{Base, Command, DesiredObject, Expect, MERGED_SINCE, Op, Part, Refusal},
+    command::{Base, DesiredObject, Refusal},
     view::{View, is_hook},
 };
 
@@ -25,68 +22,39 @@ pub(super) enum Writer {
     Git,
 }
 
-/// The commands with the objects as this release merges them with the View; unchanged when a server
-/// reads only older versions than `version`.
-///
-/// A command that will be refused stays as it is: its reason is found when it is applied.
-pub fn merged(view: &View, commands: Vec<Command>, version: u16) -> Vec<Command> {
-    if version < MERGED_SINCE {
-        return commands;
+impl Base {
+    /// The base of an object that was merged with `live`.
+    pub(super) fn of(merged: &Value, live: Option<&Object>, is_anew: bool) -> Self {
+        let fits_any_status = is_anew || merged.get("status").is_none();
+        let hash = live.filter(|_| fits_any_status).map(hash_without_status);
+        Self { revision: revision_of(live), is_anew, hash }
     }
-    // The View does not show what an earlier operation of the same entry does to an object.
-    let mut touched = BTreeSet::new();
-    let mut is_first = |op: &Op| match op {
-        Op::Put { object, .. } => touched.insert(object.key().clone()),
-        Op::Delete { key, .. } => touched.insert(key.clone()),
-        Op::Event(_) => false,
-    };
-    let merged = |command| match command {
-        Command::Write(ops) => {
-            let one = |op| if is_first(&op) { merged_op(view, op) } else { op };
-            Command::Write(ops.into_iter().map(one).collect())
-        }
-        Command::Adopt(mut adopt) => {
-            let upserts = std::mem::take(&mut adopt.upserts).into_iter();
-            adopt.upserts = upserts.map(|desired| merged_desired(view, desired)).collect();
-            Command::Adopt(adopt)
-        }
-        other => other,
-    };
-    commands.into_iter().map(merged).collect()
-}
 
-fn merged_op(view: &View, op: Op) -> Op {
-    let Op::Put { object, expect, part: Part::Main } = &op else { return op };
-    let live = view.object(object.key());
-    let fits = match expect {
-        Expect::Absent => live.is_none(),
-        Expect::At(revision) => live.is_some_and(|live| live.revision() == *revision),
-        Expect::Any => true,
-    };
-    if !fits {
-        return op;
-    }
-    match finished(view, object.key(), object.value(), live, Writer::Owner) {
-        Some(object) => Op::Put { object, expect: *expect, part: Part::Merged(revision_of(live)) },
-        None => op,
+    /// Whether the merged object can replace this stored one.
+    pub(super) fn fits(&self, live: Option<&Object>) -> bool {
+        let is_same = |(hash, live)| hash == hash_without_status(live);
+        self.revision == revision_of(live) || self.hash.zip(live).is_some_and(is_same)
     }
 }
 
-fn merged_desired(view: &View, desired: DesiredObject) -> DesiredObject {
-    let key = desired.object.key();
-    if is_hook(&desired.object) && desired.origin.ended.is_some() {
-        return desired;
-    }
-    let live = view.object(key);
-    let is_anew = is_made_anew(view, &desired.object);
-    let onto = live.filter(|_| !is_anew);
-    match finished(view, key, wanted(&desired, live), onto, Writer::Git) {
-        Some(object) => {
-            let base = Some(Base { revision: revision_of(live), is_anew });
-            DesiredObject { object, base, ..desired }
-        }
-        None => desired,
-    }
+fn hash_without_status(object: &Object) -> u64 {
+    let mut value = object.value();
+    carry(&mut value, &Value::Null, "status");
+    carry(&mut value["metadata"], &Value::Null, "resourceVersion");
+    fnv1a(value.to_string().as_bytes())
+}
+
+/// Whether objects with this key are merged by the types of a release.
+pub(super) fn is_built_in(key: &Key) -> bool {
+    kinds::lookup(&key.kind).is_some()
+}
+
+/// The value that the first report of a node asks for.
+pub(super) fn new_node(node: &NodeName, labels: &Labels, status: &Value) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "Node", "spec": {}, "status": status,
+        "metadata": { "name": node.as_str(), "labels": labels },
+    })
 }
 
 /// The value that a commit asks for. The number of replicas was set while the object ran, unless
@@ -104,28 +72,20 @@ pub(super) fn revision_of(live: Option<&Object>) -> Revision {
     live.map(Object::revision).unwrap_or_default()
 }
 
-/// The merged object without the status of `live`, which [`with_status`] adds again: the status of
-/// a node takes many times the place of the rest. `None` when the object cannot be merged here.
-fn finished(
+/// As [`merge`], without the status of `live`, which [`with_status`] adds again: the status of a
+/// node takes many times the place of the rest.
+pub(super) fn merge_for_entry(
     view: &View,
     key: &Key,
     wanted: Value,
     live: Option<&Object>,
     writer: Writer,
-) -> Option<Object> {
-    // Objects of custom kinds have no types of a release, and their definitions may change with the
-    // same entry.
-    kinds::lookup(&key.kind)?;
-    let mut value = merge(view, key, wanted, live, writer).ok()?;
-    if let Some(live) = live {
-        let status = live.value().get_mut("status").map(Value::take);
-        match (value.get("status"), status) {
-            (None, Some(_)) => return None,
-            (new, old) if new == old.as_ref() => carry(&mut value, &Value::Null, "status"),
-            _ => {}
-        }
+) -> Result<Value, Refusal> {
+    let mut value = merge(view, key, wanted, live, writer)?;
+    if live.is_some_and(|live| live.value().get("status") == value.get("status")) {
+        carry(&mut value, &Value::Null, "status");
     }
-    Object::from_value(&value).ok()
+    Ok(value)
 }
 
 /// A merged value with the status of the object from which it was made, unless it has its own.
@@ -204,103 +164,5 @@ fn carry(to: &mut Value, from: &Value, field: &str) {
             to.remove(field);
         }
         (_, None) => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::{GroupKind, RequestId, Timestamp};
-    use serde_json::json;
-
-    use super::*;
-    use crate::{Entry, LOG_VERSION, Outcome, State};
-
-    const AT: Timestamp = Timestamp(5);
-
-    fn object(value: &Value) -> Object {
-        Object::from_value(value).unwrap()
-    }
-
-    fn web(replicas: u32) -> Value {
-        let template = json!({
-            "metadata": { "labels": { "app": "web" } },
-            "spec": { "containers": [{ "name": "web", "image": "web:1" }] },
-        });
-        let value = json!({
-            "apiVersion": "apps/v1", "kind": "Deployment",
-            "metadata": { "name": "web", "namespace": "shop" },
-            "spec": { "replicas": replicas, "selector": { "matchLabels": { "app": "web" } },
-                "template": template },
-        });
-        kinds::admit(value, kinds::Strictness::Strict).unwrap().object.value()
-    }
-
-    fn put(value: &Value, part: Part) -> Vec<Command> {
-        vec![Command::Write(vec![Op::Put { object: object(value), expect: Expect::Any, part }])]
-    }
-
-    fn apply(state: &mut State, id: u128, commands: Vec<Command>) {
-        let outcomes = state.apply(Entry::new(RequestId(id), AT, commands));
-        assert!(matches!(outcomes[..], [Outcome::Done(_)]), "{outcomes:?}");
-    }
-
-    /// Must not happen: servers of two releases store two different objects, because one of them
-    /// knows fewer fields, kinds or defaults.
-    #[test]
-    fn what_a_newer_release_merged_is_stored_as_it_is() {
-        let mut state = State::default();
-        let mut newer = web(1);
-        newer["spec"]["fromTheFuture"] = json!({ "replicas": 0, "empty": [] });
-        newer["spec"].as_object_mut().unwrap().remove("revisionHistoryLimit");
-        apply(&mut state, 1, put(&newer, Part::Merged(Revision(0))));
-        let key = Key::new(GroupKind::new("apps", "Deployment"), "shop", "web");
-        let stored = state.view().object(&key).unwrap().clone();
-        assert_eq!(stored.value()["spec"], newer["spec"]);
-        assert!(!stored.uid().is_empty());
-
-        let future = json!({
-            "apiVersion": "apps/v1", "kind": "Swarm",
-            "metadata": { "name": "web", "namespace": "shop" }, "spec": { "size": 3 },
-        });
-        apply(&mut state, 2, put(&future, Part::Merged(Revision(0))));
-        let swarm = state.view().object(object(&future).key()).unwrap();
-        assert_eq!(swarm.value()["spec"], future["spec"]);
-    }
-
-    #[test]
-    fn an_object_that_changed_meanwhile_is_merged_with_its_newest_version() {
-        let mut state = State::default();
-        apply(&mut state, 1, put(&web(1), Part::Main));
-        let mut labelled = web(1);
-        labelled["metadata"]["labels"] = json!({ "seen": "again" });
-        let late = merged(state.view(), put(&labelled, Part::Main), LOG_VERSION);
-        let status = json!({ "observedGeneration": 1, "replicas": 1 });
-        let mut ready = web(1);
-        ready["status"] = status.clone();
-        apply(&mut state, 2, put(&ready, Part::Status));
-        apply(&mut state, 3, late);
-        let stored = state.view().object(object(&labelled).key()).unwrap().value();
-        assert_eq!(stored["status"], status, "the status of the newest version stays");
-        assert_eq!(stored["metadata"]["labels"], labelled["metadata"]["labels"]);
-    }
-
-    /// During an update, entries and snapshots stay readable for servers of the older release.
-    #[test]
-    fn nothing_newer_is_written_than_all_servers_read() {
-        let written = |state: &State| {
-            let snapshot: Value = serde_json::from_slice(&state.to_snapshot()).unwrap();
-            snapshot["version"].clone()
-        };
-        let mut state = State::default();
-        let old = merged(state.view(), put(&web(1), Part::Main), 1);
-        assert_eq!(old, put(&web(1), Part::Main));
-        apply(&mut state, 1, old);
-        assert_eq!(written(&state), 1);
-        let new = merged(state.view(), put(&web(2), Part::Main), 2);
-        assert_eq!(Entry::new(RequestId(2), AT, new.clone()).version, 2);
-        apply(&mut state, 2, new);
-        assert_eq!(written(&state), 2);
-        let again = State::from_snapshot(&state.to_snapshot()).unwrap();
-        assert_eq!(written(&again), 2);
     }
 }

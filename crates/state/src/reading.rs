@@ -112,13 +112,13 @@ mod tests {
         ];
         let all = format!("version {LOG_VERSION}\n{}\n", all.join("\n"));
         expect![[r#"
-            version 3
+            version 4
             `configure`, `adopt`, `write`, `bind`, `keep`, `observe`, `observeNode`, `enqueue`, `done`, `exported`
-            `put`, `delete`, `event`
+            `put`, `delete`, `event`, `refuse`
             `main`, `status`, `whole`, `merged`
             `absent`, `at`, `any`
             `note`, `revert`, `notice`
-            `alreadyExists`, `notFound`, `conflict`, `invalid`, `headMoved`, `exhausted`, `misplaced`
+            `alreadyExists`, `notFound`, `conflict`, `invalid`, `outdated`, `headMoved`, `exhausted`, `misplaced`
         "#]].assert_eq(&all);
     }
 }

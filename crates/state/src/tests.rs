@@ -1,6 +1,8 @@
 //! The guarantees of `apply`: a command is applied whole or not at all, with the same result on
 //! every replica, and refused with a reason, never with a panic.
 
+mod draft;
+
 use k8s_openapi::api::core::v1::{Node, Pod, PodStatus, Service};
 use model::{
     CommitId, CommitName, Key, NodeName, Object, RequestId, Revision, Timestamp,
@@ -60,8 +62,8 @@ impl Bench {
         let id = RequestId(self.requests);
         // What an entry does to State never depends on who merges its objects.
         let mut other = self.state.clone();
-        let merged = merged(self.state.view(), vec![command.clone()], LOG_VERSION);
-        let same = other.apply(Entry::new(id, AT, merged)).remove(0);
+        let merged = Draft::new(vec![command.clone()]).entry(other.view(), id, AT, LOG_VERSION);
+        let same = other.apply(merged).remove(0);
         let outcome = self.state.apply(Entry::new(id, AT, vec![command])).remove(0);
         assert_eq!(same, outcome);
         assert_eq!(other.view().digest(), self.state.view().digest());
@@ -100,6 +102,7 @@ impl Bench {
             labels: [("kubernetes.io/hostname".to_owned(), name.to_owned())].into(),
             pod_range: String::new(),
             status: json!({ "conditions": [{ "type": "Ready", "status": "True" }] }),
+            merged: None,
         });
     }
 
@@ -500,6 +503,7 @@ fn a_new_node_may_ask_for_its_pod_range() {
             labels: Default::default(),
             pod_range: wanted.into(),
             status: json!({}),
+            merged: None,
         });
         let value = bench.stored(&Key::of::<Node>("", name)).value();
         value["spec"]["podCIDR"].as_str().unwrap().to_owned()
@@ -584,6 +588,7 @@ fn adopt(id: char, base: Option<char>, upserts: &[Object], part: u32, parts: u32
         left: vec![],
         part,
         parts,
+        merged: None,
     }))
 }
 

@@ -200,6 +200,12 @@ impl Origin {
         self.digest == other.digest || is_known && self.manifest_hash == other.manifest_hash
     }
 
+    /// Gives a problem of the object its file and line.
+    pub(super) fn locate(&self, problem: Problem) -> Problem {
+        let message = self.explain(&problem.message);
+        Problem { file: self.file.clone(), line: self.line, message, ..problem }
+    }
+
     /// Adds to a problem with the object the kustomization that built the object.
     pub fn explain(&self, message: &str) -> String {
         match &self.made_by {

@@ -1,6 +1,7 @@
 //! Each part of the leader's work, asked at certain times.
 #![allow(clippy::unwrap_used, reason = "a test ends there")]
 
+mod admit;
 mod drive;
 mod session;
 

@@ -45,12 +45,12 @@ pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Comman
         ToServer::Hello(hello) => {
             let status = status(*hello.status);
             let (labels, pod_range) = (hello.labels, hello.pod_range);
-            Some(Command::ObserveNode { node, labels, status, pod_range })
+            Some(Command::ObserveNode { node, labels, status, pod_range, merged: None })
         }
         ToServer::Node(reported) => {
             let status = status(*reported);
             let (labels, pod_range) = (Labels::new(), String::new());
-            Some(Command::ObserveNode { node, labels, status, pod_range })
+            Some(Command::ObserveNode { node, labels, status, pod_range, merged: None })
         }
         ToServer::Pods(pods) => {
             let pods = pods.into_iter().map(Into::into).collect();

@@ -160,7 +160,7 @@ mod tests {
                 "kubeletVersion": "", "operatingSystem": "linux", "osImage": "", "systemUUID": "" },
         });
         let (node, labels, pod_range) = (NodeName::new("n1"), Labels::new(), String::new());
-        let command = Command::ObserveNode { node, labels, status, pod_range };
+        let command = Command::ObserveNode { node, labels, status, pod_range, merged: None };
         let mut state = State::default();
         state.apply(Entry::new(RequestId(1), NOW, vec![command]));
         state.view().clone()

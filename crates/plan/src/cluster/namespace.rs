@@ -151,8 +151,7 @@ fn empty(view: &View, namespace: &Object, now: Timestamp, batch: &mut Batch) {
     }
     if left.status != typed.status {
         batch.status(namespace, &left.status);
-    }
-    if remains.objects.is_empty() {
+    } else if remains.objects.is_empty() {
         batch.update(namespace, &left);
     }
 }

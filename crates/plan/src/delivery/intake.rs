@@ -491,6 +491,7 @@ fn adopt(
             left: if i == 0 { candidate.left.clone() } else { Vec::new() },
             part: u32::try_from(i).unwrap_or(u32::MAX),
             parts,
+            merged: None,
         }))
     };
     chunks.into_iter().enumerate().map(adopt).collect()

@@ -94,6 +94,7 @@ mod tests {
                     left: vec![],
                     part: 0,
                     parts: 1,
+                    merged: None,
                 }))
             } else {
                 let put = |part| Op::Put { object: record.clone(), expect: Expect::Any, part };

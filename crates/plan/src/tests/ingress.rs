@@ -26,7 +26,7 @@ pub(super) fn node(world: &mut World, name: &str, address: &str, answers: Option
     let node = NodeName::new(name);
     world.last_heard.insert(node.clone(), world.now);
     let (labels, pod_range) = (Default::default(), String::new());
-    world.done(vec![Command::ObserveNode { node, labels, status, pod_range }]);
+    world.done(vec![Command::ObserveNode { node, labels, status, pod_range, merged: None }]);
     world.settle();
 }
 

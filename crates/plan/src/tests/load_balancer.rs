@@ -48,6 +48,7 @@ fn status(world: &mut World, name: &str, change: impl FnOnce(&mut Value)) {
         labels,
         status,
         pod_range: String::new(),
+        merged: None,
     }]);
 }
 

@@ -53,7 +53,13 @@ fn hold(world: &mut World, node: &str, folders: &[String]) {
     let mut status = serde_json::to_value(status).unwrap();
     status["volumesInUse"] = json!(folders);
     let (node, labels) = (NodeName::new(node), model::Labels::new());
-    world.done(vec![Command::ObserveNode { node, labels, status, pod_range: String::new() }]);
+    world.done(vec![Command::ObserveNode {
+        node,
+        labels,
+        status,
+        pod_range: String::new(),
+        merged: None,
+    }]);
 }
 
 /// The phase of a claim and its volume.
@@ -128,7 +134,13 @@ fn a_claim_says_when_its_size_is_not_held() {
         conditions.retain(|condition| condition["type"] != "VolumeSizesHeld");
         conditions.push(json!({ "type": "VolumeSizesHeld", "status": held, "message": why }));
         let (node, labels) = (NodeName::new("a"), model::Labels::new());
-        world.done(vec![Command::ObserveNode { node, labels, status, pod_range: String::new() }]);
+        world.done(vec![Command::ObserveNode {
+            node,
+            labels,
+            status,
+            pod_range: String::new(),
+            merged: None,
+        }]);
         world.settle();
         messages(&world)
     };

@@ -14,8 +14,8 @@ use model::{CommitId, Key, NodeName, Object, RequestId, Timestamp, session::Obse
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use state::{
-    Adopt, ClusterConfig, Command, DesiredObject, ENTRY_BYTES_MAX, Entry, Expect, LOG_VERSION,
-    MAIN_SOURCE, Op, Origin, Outcome, Part, State, View, check_step, merged,
+    Adopt, ClusterConfig, Command, DesiredObject, Draft, ENTRY_BYTES_MAX, Entry, Expect,
+    LOG_VERSION, MAIN_SOURCE, Op, Origin, Outcome, Part, State, View, check_step,
 };
 
 use crate::{
@@ -127,8 +127,8 @@ impl World {
         }
         // What an entry does to State never depends on who merges its objects.
         let mut other = self.state.clone();
-        let merged = merged(self.view(), commands.clone(), LOG_VERSION);
-        let same = other.apply(Entry::new(id, self.now, merged));
+        let merged = Draft::new(commands.clone()).entry(self.view(), id, self.now, LOG_VERSION);
+        let same = other.apply(merged);
         let outcomes = self.state.apply(Entry::new(id, self.now, commands));
         assert_eq!(same, outcomes);
         assert_eq!(other.view().digest(), self.view().digest());
@@ -270,6 +270,7 @@ impl World {
             left: vec![],
             part: 0,
             parts: 1,
+            merged: None,
         };
         self.done(vec![Command::Adopt(Box::new(adopt))]);
     }
@@ -287,7 +288,13 @@ impl World {
         let labels = [("kubernetes.io/hostname".to_owned(), name.to_owned())].into();
         self.last_heard.insert(NodeName::new(name), self.now);
         let node = NodeName::new(name);
-        self.done(vec![Command::ObserveNode { node, labels, status, pod_range: String::new() }]);
+        self.done(vec![Command::ObserveNode {
+            node,
+            labels,
+            status,
+            pod_range: String::new(),
+            merged: None,
+        }]);
     }
 
     pub(super) fn all<T>(&self) -> Vec<(&Object, &T)>
