@@ -17,7 +17,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{Error, output, progress::Progress};
+use super::{Error, log_file, output, progress::Progress};
 
 /// Seconds that a process may take to stop.
 const STOP_SECONDS_MAX: u64 = 30;
@@ -35,11 +35,11 @@ pub(super) fn detach(dir: &Path, log: &str, args: &[OsString]) -> Result<(), Err
     };
     fs::create_dir_all(dir).map_err(ours(&dir.display().to_string()))?;
     let log_path = dir.join(log);
-    let log_file = fs::OpenOptions::new().create(true).append(true).mode(0o600).open(&log_path);
-    let log_file = log_file.map_err(ours(&log_path.display().to_string()))?;
+    let log_file = log_file::open(&log_path).map_err(ours(&log_path.display().to_string()))?;
     let program = std::env::current_exe().map_err(ours("this program"))?;
     let mut child = Command::new(program)
         .args(args)
+        .env(log_file::VARIABLE, &log_path)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(log_file)

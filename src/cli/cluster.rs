@@ -14,7 +14,7 @@ use super::{
     token::JoinParts,
 };
 use crate::{
-    config::{ServerConfig, SourceConfig},
+    config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
     kinds::GitReference,
     plan::cluster::token::{self, Role, Token},
     server::{OWN_BRANCH, PKI, Setup, check_authentication, check_source, own_branch, server_leaf},
@@ -118,6 +118,7 @@ pub(super) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
     check_authentication(&config.authentication).map_err(|e| Error::yours(e.to_string()))?;
     private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
     let mut config = config.clone();
+    config.source.status_commits_max.get_or_insert(STATUS_COMMITS_MAX);
     if config.source.decryption.age_key_file.is_none() {
         let key = seal::own_key(dir)?;
         let shown = key.display();

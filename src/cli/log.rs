@@ -2,7 +2,7 @@
 
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
 
-use super::part_logs::ByPart;
+use super::{log_file, part_logs::ByPart};
 
 /// The rooms that log, by the names in their log lines.
 const ROOMS: [&str; 6] = ["agent", "api", "git", "ingress", "raft", "server"];
@@ -21,7 +21,7 @@ pub(super) fn start() {
     };
     let filter = filter.unwrap_or_else(|| USUAL.into());
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
-    let people = fmt::layer().with_ansi(colours).with_writer(std::io::stderr);
+    let people = fmt::layer().with_ansi(colours).with_writer(log_file::stderr());
     let readers = fmt::layer().with_ansi(false).with_writer(ByPart);
     tracing_subscriber::registry().with(filter).with(people).with(readers).init();
 }

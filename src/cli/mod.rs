@@ -30,6 +30,7 @@ mod joining;
 mod keys;
 mod kubeconfig;
 mod log;
+mod log_file;
 mod login;
 mod logs;
 mod machine;

@@ -76,6 +76,34 @@ fn a_remote_that_is_down_or_rewritten_holds_nothing_up() {
 }
 
 #[test]
+fn the_status_branch_and_the_log_of_a_server_begin_again_at_their_bounds() {
+    let test = "the_status_branch_and_the_log_of_a_server_begin_again_at_their_bounds";
+    let Some(w) = World::up(test, 1) else { return };
+    w.servers(1, &format!("{CALM}source: {{statusCommitsMax: 2}}\n"));
+    let mut commits = Vec::new();
+    while w.bare(&["rev-parse", "--verify", "mainstay/status-earlier"]).is_none() {
+        assert!(commits.len() < 8, "the branch stays long:\n{}", w.talk(1));
+        let web = deployment("web", 0, &commits.len().to_string());
+        let commit = w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &web)], "next");
+        until("its note", || w.note(&commit).filter(|note| note.starts_with("Healthy")));
+        commits.push(commit);
+    }
+    until("a new first commit", || {
+        let first = w.bare(&["log", "--max-parents=0", "--format=%s", "mainstay/status"])?;
+        first.starts_with("Begin again").then_some(())
+    });
+    assert!(commits.iter().all(|id| w.status_file(&format!("commits/{id}.yaml")).is_some()));
+
+    w.stop_server(1);
+    let log = w.server_dir(1).join("server.log");
+    fs::File::options().write(true).open(&log).unwrap().set_len(32 << 20).unwrap();
+    w.start_server(1);
+    assert_eq!(fs::metadata(log.with_extension("log.1")).unwrap().len(), 32 << 20);
+    let new = fs::read_to_string(&log).unwrap();
+    assert!(new.contains("INFO") && !new.contains('\0'), "{new}");
+}
+
+#[test]
 fn a_rollout_that_fails_is_taken_back_by_the_cluster_itself() {
     let test = "a_rollout_that_fails_is_taken_back_by_the_cluster_itself";
     let Some(w) = World::up(test, 1) else { return };

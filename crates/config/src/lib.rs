@@ -40,6 +40,9 @@ pub const AGENT_METRICS_PORT: u16 = 9346;
 /// The default port on which an agent serves logs to the servers: the kubelet's port.
 pub const AGENT_PORT: u16 = 10250;
 
+/// [`SourceConfig::status_commits_max`] of new clusters: some weeks of 200 commits a day.
+pub const STATUS_COMMITS_MAX: usize = 20_000;
+
 /// The port of resolvers that are configured without one.
 const DNS_PORT: u16 = 53;
 
@@ -240,6 +243,11 @@ pub struct SourceConfig {
     pub signing_key_file: Option<PathBuf>,
     /// The keys that open sealed files of the repository.
     pub decryption: DecryptionConfig,
+    /// The number of commits after which the status branch begins again; they stay on
+    /// `mainstay/status-earlier` until the next time. New clusters get 20000; with 0, or when
+    /// absent, the branch keeps all commits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status_commits_max: Option<usize>,
 }
 
 /// The keys that open sealed files of the repository.

@@ -47,6 +47,7 @@ mod receive;
 mod relay;
 mod remote;
 mod revert;
+mod shorten;
 mod silence;
 mod status;
 mod tree;
@@ -83,6 +84,8 @@ pub const PLAN_NOTES_REFERENCE: &str = "refs/notes/mainstay-plan";
 
 /// The branch with the state of every object.
 pub const STATUS_BRANCH: &str = "mainstay/status";
+/// The branch with the commits that the status branch had before it began again.
+pub const EARLIER_STATUS_BRANCH: &str = "mainstay/status-earlier";
 
 #[cfg(test)]
 mod tests;

@@ -39,6 +39,13 @@ pub(super) enum BuildStep {
     Commit(Oid),
 }
 
+/// Whether a push may take commits from its ref.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Force {
+    No,
+    Yes,
+}
+
 /// The remote's answer to one push.
 enum Outcome {
     Done,
@@ -70,7 +77,7 @@ impl Mirror {
                 BuildStep::Commit(id) => id,
             };
             let exchange = Exchange::new(&self.remote, deadline)?;
-            let outcome = push_once(&repo, &exchange, reference, tip, new)?;
+            let outcome = push_once(&repo, &exchange, reference, (tip, new), Force::No)?;
             let now = self.fetch_reference(&repo, reference, deadline)?;
             match outcome {
                 Outcome::Done if now.is_some_and(|now| holds(&repo, now, new)) => {
@@ -86,6 +93,29 @@ impl Mirror {
         }
         Err(Error::Moved { reference: reference.into(), attempts: PUSH_ATTEMPTS_MAX })
     }
+
+    /// Moves a ref from one commit to any other, and reads it back. Returns false when the ref was
+    /// elsewhere.
+    pub(super) fn replace(
+        &self,
+        repo: &Repository,
+        reference: &str,
+        (tip, new): (Option<Oid>, Oid),
+        deadline: Deadline,
+    ) -> Result<bool> {
+        if tip == Some(new) {
+            return Ok(true);
+        }
+        let exchange = Exchange::new(&self.remote, deadline)?;
+        let outcome = push_once(repo, &exchange, reference, (tip, new), Force::Yes)?;
+        let now = self.fetch_reference(repo, reference, deadline)?;
+        match outcome {
+            Outcome::Refused(reason) if now == tip => {
+                Err(Error::Rejected { url: exchange.shown(), reference: reference.into(), reason })
+            }
+            _ => Ok(now.is_some_and(|now| holds(repo, now, new))),
+        }
+    }
 }
 
 /// Whether `commit` is the tip, or below it.
@@ -97,12 +127,12 @@ fn push_once(
     repo: &Repository,
     exchange: &Exchange<'_>,
     reference: &str,
-    tip: Option<Oid>,
-    new: Oid,
+    step: (Option<Oid>, Oid),
+    force: Force,
 ) -> Result<Outcome> {
     match exchange.local() {
-        Some(path) => push_local(repo, path, reference, tip, new, &exchange.shown()),
-        None => push_remote(repo, exchange, reference, tip, new),
+        Some(path) => push_local(repo, path, reference, step, force, &exchange.shown()),
+        None => push_remote(repo, exchange, reference, step, force),
     }
 }
 
@@ -110,14 +140,15 @@ fn push_remote(
     repo: &Repository,
     exchange: &Exchange<'_>,
     reference: &str,
-    tip: Option<Oid>,
-    new: Oid,
+    (tip, new): (Option<Oid>, Oid),
+    force: Force,
 ) -> Result<Outcome> {
     // libgit2 pushes refs, not ids.
     let source = format!("refs/mainstay/outgoing/{new}");
     let mut outgoing = repo.reference(&source, new, true, "push")?;
-    let pushed =
-        exchange.push(repo, &[format!("{source}:{reference}")], &|_| tip.unwrap_or(Oid::ZERO_SHA1));
+    let sign = if force == Force::Yes { "+" } else { "" };
+    let pushed = exchange
+        .push(repo, &[format!("{sign}{source}:{reference}")], &|_| tip.unwrap_or(Oid::ZERO_SHA1));
     outgoing.delete()?;
     match pushed {
         Err(Error::Git(cause)) if cause.code() == ErrorCode::NotFastForward => Ok(Outcome::Moved),
@@ -137,13 +168,13 @@ fn refusal(exchange: &Exchange<'_>) -> Option<String> {
 /// Writes into a repository on this machine.
 ///
 /// libgit2's own local push overwrites any tip; this function changes the ref under Git's lock, and
-/// only when the tip is still the parent of the new commit.
+/// only when the tip is still the expected one.
 fn push_local(
     repo: &Repository,
     path: &Path,
     reference: &str,
-    tip: Option<Oid>,
-    new: Oid,
+    (tip, new): (Option<Oid>, Oid),
+    force: Force,
     url: &str,
 ) -> Result<Outcome> {
     let remote = Repository::open(path).map_err(|cause| {
@@ -155,6 +186,10 @@ fn push_local(
     })?;
     if let Some(reason) = local_guard(&remote, reference) {
         return Ok(Outcome::Refused(reason));
+    }
+    let denies = remote.config().and_then(|c| c.get_bool("receive.denyNonFastForwards"));
+    if force == Force::Yes && denies == Ok(true) && tip.is_some_and(|tip| !holds(repo, new, tip)) {
+        return Ok(Outcome::Refused("it has receive.denyNonFastForwards".into()));
     }
     copy(repo, &remote, new)?;
     let expected = tip.unwrap_or(Oid::ZERO_SHA1);

@@ -50,15 +50,12 @@ impl Mirror {
         by: &Person,
         within: Duration,
     ) -> Result<Pushed> {
-        if self.followed().is_some_and(|name| name == format!("refs/heads/{branch}")) {
-            let reason = "is the desired branch; status goes to a branch of its own".into();
-            return Err(Error::Reference { name: branch.into(), reason });
-        }
+        let reference = self.own_branch(branch)?;
         status.changes.keys().try_for_each(|path| check_path(path))?;
         let signature = by.signature()?;
         let key = self.key.as_ref();
         let known = self.known_tip(branch)?;
-        self.publish(&format!("refs/heads/{branch}"), within, |repo, tip| {
+        self.publish(&reference, within, |repo, tip| {
             if status.continues && !has(repo, tip, known.as_ref()) {
                 return Err(Error::Lost { branch: branch.to_owned() });
             }
@@ -75,6 +72,16 @@ impl Mirror {
             commit(repo, tip, tree, &status.message, (&signature, &signature), key)
                 .map(BuildStep::Commit)
         })
+    }
+
+    /// The full name of a branch for the status; an error for the desired branch.
+    pub(super) fn own_branch(&self, branch: &str) -> Result<String> {
+        let reference = format!("refs/heads/{branch}");
+        if self.followed().is_some_and(|name| name == reference) {
+            let reason = "is the desired branch; status goes to a branch of its own".into();
+            return Err(Error::Reference { name: branch.into(), reason });
+        }
+        Ok(reference)
     }
 
     /// The newest value of a trailer on a branch of the remote, fetched now; `None` when no commit

@@ -9,6 +9,7 @@
 
 use std::{
     collections::BTreeMap,
+    num::NonZero,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use git::{Mirror, Person, STATUS_BRANCH, StatusCommit, Undo, Undone};
+use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit, Undo, Undone};
 use kinds::RevertState;
 use lead::{PublishWork, RevertWork, Reverter, StatusScope, status_commit};
 use model::CommitId;
@@ -31,6 +32,9 @@ use super::{Store, clock};
 
 /// Seconds that one push may take.
 const PUSH_SECONDS_MAX: u64 = 60;
+
+/// Most status commits between two counts of the branch's commits: a count reads all of them.
+const COUNT_EVERY: usize = 256;
 
 /// The counts of the exporter, for metrics.
 #[derive(Debug, Default)]
@@ -63,6 +67,8 @@ pub(super) struct Exporter {
     stats: Arc<ExportStats>,
     /// The receivers of notices.
     receivers: Vec<Hearer>,
+    /// The length at which the status branch begins again.
+    commits_max: Option<NonZero<usize>>,
 }
 
 impl Exporter {
@@ -72,8 +78,9 @@ impl Exporter {
         mirror: Arc<Mirror>,
         stats: Arc<ExportStats>,
         receivers: Vec<Hearer>,
+        commits_max: Option<NonZero<usize>>,
     ) -> Self {
-        Self { store, mirror, stats, receivers }
+        Self { store, mirror, stats, receivers, commits_max }
     }
 
     /// Writes what is due whenever this server leads, until `stop`.
@@ -81,6 +88,7 @@ impl Exporter {
         let (mut views, mut roles) = (self.store.views(), self.store.roles());
         let begin = || lead::Publisher::new(self.receivers.clone());
         let mut publisher = begin();
+        let mut count_at = 1;
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let mut wake_at = None;
@@ -96,6 +104,11 @@ impl Exporter {
                     self.stats.failures.fetch_add(1, Ordering::Relaxed);
                     tracing::warn!(event = "export failed", %error);
                 }
+                let pushed = self.stats.commits.load(Ordering::Relaxed);
+                if let Some(commits_max) = self.commits_max.filter(|_| pushed >= count_at) {
+                    count_at = pushed + COUNT_EVERY.min(commits_max.get()) as u64;
+                    self.shorten(commits_max.get()).await;
+                }
                 continue;
             } else {
                 wake_at = publisher.wake_at(&view, clock::now());
@@ -106,6 +119,22 @@ impl Exporter {
                 changed = roles.changed() => if changed.is_err() { return },
                 () = clock::wait_until(wake_at) => {}
             }
+        }
+    }
+
+    /// Lets the status branch begin again if it is too long.
+    async fn shorten(&self, commits_max: usize) {
+        let (mirror, within) = (self.mirror.clone(), Duration::from_secs(PUSH_SECONDS_MAX));
+        let branches = (STATUS_BRANCH, EARLIER_STATUS_BRANCH);
+        let shorten = move || Ok(mirror.shorten(branches, commits_max, &us(), within)?);
+        match tokio::task::spawn_blocking(shorten).await.unwrap_or_else(|e| Err(Error::Thread(e))) {
+            Ok(false) => {}
+            Ok(true) => tracing::info!(event = "status branch begun again"),
+            Err(error) => tracing::warn!(
+                event = "status branch stays long",
+                %error,
+                "allow forced pushes to mainstay/*, or set source.statusCommitsMax to 0"
+            ),
         }
     }
 

@@ -353,7 +353,8 @@ impl Server {
         }
         let main = MAIN_SOURCE.to_owned();
         loops.spawn(export::take_back(store.clone(), mirror.clone(), main, stop.clone()));
-        let exporter = export::Exporter::new(store.clone(), mirror, exports, hearers);
+        let commits_max = config.source.status_commits_max.and_then(std::num::NonZero::new);
+        let exporter = export::Exporter::new(store.clone(), mirror, exports, hearers, commits_max);
         loops.spawn(exporter.run(stop.clone()));
         let (tell, wrong) = watch::channel(None);
         loops.spawn(compare::run(node, tell, stop.clone()));

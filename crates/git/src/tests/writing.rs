@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, path::Path, thread};
 
 use super::{
-    super::{Error, Message, Mirror, NOTES_REFERENCE, STATUS_BRANCH, StatusCommit},
+    super::{
+        EARLIER_STATUS_BRANCH, Error, Message, Mirror, NOTES_REFERENCE, STATUS_BRANCH, StatusCommit,
+    },
     WITHIN, World, git, message, person,
     server::HttpServer,
 };
@@ -108,6 +110,57 @@ fn a_status_branch_grows_commit_by_commit_over_http() {
     let world = World::new();
     let server = HttpServer::start(&world.root(), None);
     keeps_a_diary(&world, &server.url("origin.git"));
+}
+
+/// A status branch begins again twice, and a remote that forbids that keeps it.
+fn stays_short(world: &World, url: &str) {
+    world.commit(&[("a.yaml", "a: 1\n")], "first");
+    let (mirror, origin) = (world.mirror_of("mirror", url), world.origin());
+    let branches = (STATUS_BRANCH, EARLIER_STATUS_BRANCH);
+    let shorten = || mirror.shorten(branches, 2, &person(), WITHIN);
+    let subjects = |branch| git(&origin, &["log", "--format=%s", branch]).replace('\n', ", ");
+    let add = |mirror: &Mirror, index: &str| write(mirror, &status(index, &[(index, Some("x"))]));
+    assert!(!shorten().unwrap());
+    ["1", "2"].iter().for_each(|index| drop(add(&mirror, index)));
+    assert!(!shorten().unwrap());
+    add(&mirror, "3");
+    assert!(shorten().unwrap());
+    assert_eq!(subjects(STATUS_BRANCH), "Begin again with the same files");
+    assert_eq!(subjects(EARLIER_STATUS_BRANCH), "status 3, status 2, status 1");
+    assert_eq!(files(&origin), "1 2 3");
+    assert_eq!(mirror.last_trailer(STATUS_BRANCH, "Index", WITHIN).unwrap().as_deref(), Some("3"));
+    let next = StatusCommit { continues: true, ..status("4", &[("4", Some("x"))]) };
+    assert_eq!(write(&mirror, &next).attempts, 1);
+
+    // Must not happen: the commit of another writer is lost.
+    add(&mirror, "5");
+    add(&world.mirror_of("other", url), "6");
+    assert!(!shorten().unwrap());
+    assert!(shorten().unwrap());
+    assert_eq!(files(&origin), "1 2 3 4 5 6");
+    let earlier = "status 6, status 5, status 4, Begin again with the same files";
+    assert_eq!(subjects(EARLIER_STATUS_BRANCH), earlier);
+
+    git(&origin, &["config", "receive.denyNonFastForwards", "true"]);
+    ["7", "8"].iter().for_each(|index| drop(add(&mirror, index)));
+    assert!(matches!(shorten(), Err(Error::Rejected { .. })));
+    assert_eq!(subjects(STATUS_BRANCH), "status 8, status 7, Begin again with the same files");
+    assert_eq!(subjects(EARLIER_STATUS_BRANCH), earlier);
+    let desired = mirror.shorten((STATUS_BRANCH, "main"), 2, &person(), WITHIN);
+    assert!(matches!(desired, Err(Error::Reference { .. })));
+}
+
+#[test]
+fn a_long_status_branch_begins_again_over_file() {
+    let world = World::new();
+    stays_short(&world, &world.url());
+}
+
+#[test]
+fn a_long_status_branch_begins_again_over_http() {
+    let world = World::new();
+    let server = HttpServer::start(&world.root(), None);
+    stays_short(&world, &server.url("origin.git"));
 }
 
 /// Two writers at the same time (an old and a new leader): every commit arrives exactly once, in

@@ -1,0 +1,63 @@
+//! Bounds the history of the status branch: the branch begins again with what it shows, and its
+//! commits stay on a second branch until the next time.
+
+use std::{sync::PoisonError, time::Duration};
+
+use git2::{Oid, Repository};
+
+use super::{
+    commit::{Message, Person},
+    error::Result,
+    exchange::Deadline,
+    mirror::{Mirror, target, tracking},
+    status::commit,
+};
+
+impl Mirror {
+    /// When `branch` has more than `commits_max` commits, moves them to the branch `earlier`, and
+    /// leaves one commit with the same files and trailers. Returns whether it did.
+    ///
+    /// Each push replaces only the tip that was seen, so no commit of another writer is lost. A
+    /// remote that refuses forced pushes keeps the whole history.
+    pub fn shorten(
+        &self,
+        (branch, earlier): (&str, &str),
+        commits_max: usize,
+        by: &Person,
+        within: Duration,
+    ) -> Result<bool> {
+        let (branch, earlier) = (self.own_branch(branch)?, self.own_branch(earlier)?);
+        let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
+        let (repo, deadline) = (self.repository()?, Deadline::after(within));
+        let Some(tip) = target(&repo, &tracking(&branch))? else { return Ok(false) };
+        if !is_longer(&repo, tip, commits_max)?
+            || self.fetch_reference(&repo, &branch, deadline)? != Some(tip)
+        {
+            return Ok(false);
+        }
+        let last = repo.find_commit(tip)?;
+        let message = Message::from_text(&String::from_utf8_lossy(last.message_bytes()))?;
+        let message = Message {
+            subject: "Begin again with the same files".into(),
+            body: format!("The commits up to {tip} are on {earlier}."),
+            ..message
+        };
+        let (signature, key) = (by.signature()?, self.key.as_ref());
+        let root = commit(&repo, None, last.tree_id(), &message, (&signature, &signature), key)?;
+        let before = self.fetch_reference(&repo, &earlier, deadline)?;
+        Ok(self.replace(&repo, &earlier, (before, tip), deadline)?
+            && self.replace(&repo, &branch, (Some(tip), root), deadline)?)
+    }
+}
+
+/// Whether the line of first parents has more than `commits_max` commits.
+fn is_longer(repo: &Repository, tip: Oid, commits_max: usize) -> Result<bool> {
+    let mut next = tip;
+    for _ in 0..commits_max {
+        match repo.find_commit(next)?.parent_ids().next() {
+            Some(parent) => next = parent,
+            None => return Ok(false),
+        }
+    }
+    Ok(true)
+}
