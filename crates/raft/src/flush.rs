@@ -17,6 +17,7 @@ use super::mutex::lock;
 use super::record::{Kind, Record, padded};
 use super::recover::{Content, RecordPosition, Scan};
 use super::segments::segment_path;
+use super::stored;
 use super::types::{LogId, Members, Types, term_of};
 
 /// Most requests that one fsync covers.
@@ -176,7 +177,7 @@ impl Flusher {
 
     fn note_voters(&mut self, kind: Kind, bytes: &[u8]) {
         if kind == Kind::Membership
-            && let Ok(members) = serde_json::from_slice::<Members>(bytes)
+            && let Ok(members) = stored::from_json::<Members>(bytes)
         {
             self.voters = Some(members.voter_ids().collect());
         }

@@ -48,6 +48,7 @@ mod silence;
 mod snapshot;
 mod snapshot_file;
 mod start;
+mod stored;
 mod types;
 mod values;
 mod wire;

@@ -29,6 +29,7 @@ use super::pace::Pace;
 use super::record::{Kind, Record, padded};
 use super::recover::RecordPosition;
 use super::segments::Spare;
+use super::stored;
 use super::types::{Command, Entry, LogId, Payload, Types, Vote, term_of};
 
 /// Default size of a segment in bytes. One more segment is always prepared as the reserve.
@@ -348,7 +349,7 @@ pub(super) fn next_of(id: Option<LogId>) -> u64 {
 fn entry(id: LogId, kind: Kind, bytes: Arc<[u8]>) -> io::Result<Entry> {
     let payload: Payload = match kind {
         Kind::Normal => EntryPayload::Normal(Command(bytes)),
-        Kind::Membership => EntryPayload::Membership(serde_json::from_slice(&bytes)?),
+        Kind::Membership => EntryPayload::Membership(stored::from_json(&bytes)?),
         _ => EntryPayload::Blank,
     };
     Ok(Entry { log_id: id, payload })
@@ -442,7 +443,7 @@ impl RaftLogStorage<Types> for Log {
                 EntryPayload::Blank => (Kind::Blank, Arc::from([])),
                 EntryPayload::Normal(command) => (Kind::Normal, command.0),
                 EntryPayload::Membership(members) => {
-                    (Kind::Membership, serde_json::to_vec(&members)?.into())
+                    (Kind::Membership, stored::to_json(&members)?.into())
                 }
             };
             self.0.bytes.fetch_add(padded(bytes.len()) as u64, Ordering::Relaxed);

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::disk::Disk;
+use super::stored::{self, FirstVersion};
 use super::types::{LogId, Vote};
 use super::{Error, JOIN_ANEW};
 
@@ -28,10 +29,14 @@ const MAGIC: u32 = 0x4d53_4d54;
 /// The fields of one slot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Meta {
+    #[serde(default, skip_serializing)]
+    pub(super) version: FirstVersion,
     /// Raised by one with every write.
     pub(super) generation: u64,
+    #[serde(with = "stored")]
     pub(super) vote: Option<Vote>,
     /// The last entry that was deleted because a snapshot contains its effect.
+    #[serde(with = "stored")]
     pub(super) purged: Option<LogId>,
     /// Voters of the last membership in the log. With a damaged log, they show whether other
     /// servers have a copy of it.

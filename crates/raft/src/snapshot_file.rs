@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 use super::keys::{KeyId, Keys, OVERHEAD_BYTES, Undecryptable};
+use super::stored;
 use super::types::{SnapshotBytes, SnapshotMeta, term_of};
 
 const HEADER_BYTES: usize = 24;
@@ -25,6 +26,7 @@ const PART_BYTES: usize = 1 << 20;
 
 #[derive(Serialize, Deserialize)]
 struct EncryptedHead {
+    #[serde(with = "stored")]
     encrypted: SnapshotMeta,
 }
 
@@ -38,7 +40,7 @@ pub(super) fn write(
     let is_encrypted = keys.current().is_some();
     let head = match is_encrypted {
         true => serde_json::to_vec(&EncryptedHead { encrypted: meta.clone() })?,
-        false => serde_json::to_vec(meta)?,
+        false => stored::to_json(meta)?,
     };
     // The checksum of the data is known at the end.
     file.write_all(&[0; HEADER_BYTES])?;
@@ -89,7 +91,7 @@ pub(super) fn read(
     let Some((head, mut data)) = undamaged(std::fs::read(path).map_err(at())?) else {
         return Ok(None);
     };
-    if let Ok(meta) = serde_json::from_slice(&head) {
+    if let Ok(meta) = stored::from_json(&head) {
         return Ok(Some((meta, Arc::new(data))));
     }
     let newer = |_| Error::Newer(path.display().to_string());

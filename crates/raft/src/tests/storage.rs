@@ -355,7 +355,7 @@ async fn files_of_a_later_release_are_not_called_damaged() {
 
     let path = dir.path().join("meta");
     let mut slot = std::fs::read(&path).unwrap()[..4096].to_vec();
-    let json = br#"{"votes":[]}"#;
+    let json = br#"{"version":2,"generation":9,"vote":null,"purged":null,"voters":[1]}"#;
     slot[4..8].copy_from_slice(&crc32fast::hash(json).to_le_bytes());
     slot[8..12].copy_from_slice(&u32::try_from(json.len()).unwrap().to_le_bytes());
     slot[16..16 + json.len()].copy_from_slice(json);
@@ -377,15 +377,18 @@ async fn files_of_a_later_release_are_not_called_damaged() {
     assert!(matches!(error, Error::Newer(_)), "{error}");
 }
 
-/// The forms of stored votes, members and snapshots are openraft's, and older servers read them.
-/// When another version of openraft writes others, this room needs forms of its own.
+/// Every release reads these forms, older ones too.
 #[test]
 fn stored_facts_keep_their_forms() {
-    fn json(value: &impl serde::Serialize) -> String {
-        serde_json::to_string(value).unwrap()
+    use crate::stored::{Storable, from_json, to_json};
+    fn json<T: Storable + PartialEq + std::fmt::Debug>(value: &T) -> String {
+        let json = to_json(value).unwrap();
+        assert_eq!(from_json::<T>(&json).unwrap(), *value);
+        String::from_utf8(json).unwrap()
     }
     let vote = r#"{"leader_id":{"term":3,"voted_for":1},"committed":false}"#;
     assert_eq!(json(&Vote::new(3, 1)), vote);
+    assert_eq!(json(&Vote::new_committed(3, 1)), vote.replace("false", "true"));
     let EntryPayload::Membership(members) = membership(0, &[1, 2]).payload else { panic!() };
     let known = r#"{"configs":[[1,2]],"nodes":{"1":{"addr":"host:1"},"2":{"addr":"host:1"}}}"#;
     assert_eq!(json(&members), known);
@@ -396,6 +399,9 @@ fn stored_facts_keep_their_forms() {
         r#"{{"last_log_id":{log_id},"last_membership":{{"log_id":{log_id},"membership":{known}}},"snapshot_id":""}}"#
     );
     assert_eq!(json(&meta), known);
+    let later = known.replacen('{', r#"{"version":2,"#, 1);
+    let error = from_json::<SnapshotMeta>(later.as_bytes()).unwrap_err();
+    assert!(error.to_string().contains("newer mainstay"), "{error}");
 }
 
 #[tokio::test]
