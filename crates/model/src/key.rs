@@ -1,6 +1,6 @@
 //! The identity of an object.
 
-use std::fmt;
+use std::{fmt, ops::Deref, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -49,9 +49,16 @@ impl fmt::Display for GroupKind {
 /// Ordered by kind, then namespace, then name, so that each kind, and each namespace of a kind, is
 /// one range of a map. `Display` is for people (`Deployment shop/web`); serde uses the path form
 /// `Deployment.apps/shop/web`, with an empty namespace for cluster-scoped kinds (`Node//n1`).
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+///
+/// One pointer: an object and all indexes share their key, and a change of a persistent map copies
+/// the keys around it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Key {
+pub struct Key(Arc<KeyParts>);
+
+/// The fields of a [`Key`].
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyParts {
     /// The kind, without a version.
     pub kind: GroupKind,
     /// The namespace; empty for cluster-scoped kinds.
@@ -68,7 +75,7 @@ pub struct KeyError(String);
 impl Key {
     /// The key of an object whose kind is a value.
     pub fn new(kind: GroupKind, namespace: &str, name: &str) -> Self {
-        Self { kind, namespace: namespace.into(), name: name.into() }
+        Self(Arc::new(KeyParts { kind, namespace: namespace.into(), name: name.into() }))
     }
 
     /// The key of an object of a typed kind. `namespace` is empty for cluster-scoped kinds.
@@ -100,6 +107,20 @@ impl Key {
             return Err(fail());
         }
         Ok(Self::new(GroupKind::new(group, kind), namespace, name))
+    }
+}
+
+impl Deref for Key {
+    type Target = KeyParts;
+
+    fn deref(&self) -> &KeyParts {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Key({})", self.to_path())
     }
 }
 

@@ -79,7 +79,7 @@ pub use commit_failure::CommitFailure;
 pub use decoding::{explain, reworded};
 pub use hash::{fnv1a, fnv1a_from, name_suffix};
 pub use ids::{CommitId, CommitName, MAIN_SOURCE, RequestId, Revision};
-pub use key::{GroupKind, Key, KeyError, NodeName};
+pub use key::{GroupKind, Key, KeyError, KeyParts, NodeName};
 pub use object::{Controller, Object, ObjectError};
 pub use problem::Problem;
 pub use quantity::{Quantity, QuantityError};

@@ -141,12 +141,12 @@ impl Object {
         Self::with_head(read(value)?, serde_json::to_vec(value)?.into())
     }
 
-    /// Makes a [`lean`](Self::lean) object from the [`bytes`](Self::bytes) of an earlier one. Only
-    /// the metadata are decoded.
+    /// Makes an object from the [`bytes`](Self::bytes) of an earlier one. Only the metadata are
+    /// decoded.
     pub fn from_canonical(json: &str) -> Result<Self, ObjectError> {
         // `read` takes some times that the decoder of text refuses.
         let head = serde_json::from_str(json).or_else(|_| read_slice(json.as_bytes()))?;
-        Ok(Self::with_head(head, json.as_bytes().into())?.lean())
+        Self::with_head(head, json.as_bytes().into())
     }
 
     fn with_head(head: Head, bytes: Arc<[u8]>) -> Result<Self, ObjectError> {

@@ -28,6 +28,8 @@ struct SnapshotState {
     /// The key that no file is older than, once [`Snapshots::leave_older_keys`] has run.
     renewed: Mutex<Option<KeyId>>,
     current: Mutex<Option<SnapshotMeta>>,
+    /// The snapshot that [`Snapshots::open`] has checked, until the first read takes it.
+    opened: Mutex<Option<(SnapshotMeta, SnapshotBytes)>>,
 }
 
 impl Snapshots {
@@ -35,18 +37,23 @@ impl Snapshots {
     pub(super) fn open(dir: &Path, disk: Arc<dyn Disk>, keys: Keys) -> Result<Self, Error> {
         let at = format!("read the snapshots in {}", dir.display());
         private_dir(dir).map_err(Error::io(&at))?;
-        let current = Mutex::new(newest(dir, &keys)?.map(|(meta, _)| meta));
+        let opened = newest(dir, &keys)?;
+        let current = Mutex::new(opened.as_ref().map(|(meta, _)| meta.clone()));
         let all = files(dir).map_err(Error::io(&at))?;
         if all.iter().any(|path| matches!(key_of(path), Ok(Some(_)))) {
             // Only a cluster without older servers encrypts.
             keys.turn_on();
         }
-        let (dir, renewed) = (dir.to_owned(), Mutex::default());
-        Ok(Self(Arc::new(SnapshotState { dir, disk, keys, renewed, current })))
+        let (dir, renewed, opened) = (dir.to_owned(), Mutex::default(), Mutex::new(opened));
+        Ok(Self(Arc::new(SnapshotState { dir, disk, keys, renewed, current, opened })))
     }
 
     /// Reads the newest undamaged snapshot. Blocks.
     pub(super) fn read(&self) -> io::Result<Option<(SnapshotMeta, SnapshotBytes)>> {
+        let opened = lock(&self.0.opened).take();
+        if let Some(opened) = opened.filter(|(meta, _)| meta.last_log_id == self.covered()) {
+            return Ok(Some(opened));
+        }
         let newest = newest(&self.0.dir, &self.0.keys).map_err(io::Error::other)?;
         if newest.is_none() && lock(&self.0.current).is_some() {
             let text = format!("no good snapshot is left in {}", self.0.dir.display());

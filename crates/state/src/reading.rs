@@ -1,7 +1,7 @@
 //! Decides which entries of the log this binary can read, and which unreadable entries it must not
 //! skip.
 
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::Deserialize;
 
 use super::command::{Entry, LOG_VERSION};
 
@@ -34,8 +34,9 @@ impl Entry {
 }
 
 /// Parses a value that contains the version of its writer.
-pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
-    let version = serde_json::from_slice(bytes).map_or(0, |Version { version }| version);
+pub(super) fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Unreadable> {
+    let anywhere = || serde_json::from_slice(bytes).map_or(0, |Version { version }| version);
+    let version = leading_version(bytes).unwrap_or_else(anywhere);
     if version > LOG_VERSION {
         let text = format!("it has version {version}, this server reads up to {LOG_VERSION}");
         return Err(Unreadable::Newer(text));
@@ -48,10 +49,17 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
     })
 }
 
+/// The version in the place where all releases write it, which spares a pass over all bytes.
+fn leading_version(bytes: &[u8]) -> Option<u16> {
+    let digits = bytes.strip_prefix(br#"{"version":"#)?.split(|byte| *byte == b',').next()?;
+    str::from_utf8(digits).ok()?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
     use model::{RequestId, Timestamp};
+    use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
 
     use super::*;

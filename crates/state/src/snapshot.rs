@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{Key, MAIN_SOURCE, Object, ObjectError, RequestId, Revision, Timestamp};
+use model::{Key, MAIN_SOURCE, Object, RequestId, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use smol_str::SmolStr;
@@ -18,7 +18,7 @@ use super::{
 /// watch on this replica must list the objects again.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Snapshot {
+struct Snapshot<O> {
     version: u16,
     config: Option<ClusterConfig>,
     revision: Revision,
@@ -34,20 +34,9 @@ struct Snapshot {
     origins: Vec<(Key, Arc<Origin>)>,
     requests: Vec<(RequestId, Vec<Outcome>)>,
     staged: Vec<Adopt>,
-    objects: Vec<StoredObject>,
-}
-
-/// An object whose bytes are taken as they are: decoding them would take most of a server's start.
-#[derive(Serialize, Deserialize)]
-#[serde(try_from = "Box<RawValue>")]
-struct StoredObject(Object);
-
-impl TryFrom<Box<RawValue>> for StoredObject {
-    type Error = ObjectError;
-
-    fn try_from(json: Box<RawValue>) -> Result<Self, ObjectError> {
-        Object::from_canonical(json.get()).map(Self)
-    }
+    /// They are read as text, one after the other: to decode them would take most of a server's
+    /// start.
+    objects: Vec<O>,
 }
 
 impl State {
@@ -70,7 +59,7 @@ impl State {
                 .filter_map(|id| Some((*id, self.requests.get(id)?.clone())))
                 .collect(),
             staged: self.staged.clone(),
-            objects: view.objects.values().cloned().map(StoredObject).collect(),
+            objects: view.objects.values().collect(),
         };
         // A buffer that grows by doubling would need three times the memory for a moment.
         let mut bytes = Vec::with_capacity(usize::try_from(view.bytes()).unwrap_or_default());
@@ -83,7 +72,7 @@ impl State {
     /// Reads State from bytes. It is an error when the bytes are not a snapshot, or come from a
     /// newer version.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, String> {
-        let snapshot: Snapshot = reading::read(bytes).map_err(|e| e.to_string())?;
+        let snapshot: Snapshot<&RawValue> = reading::read(bytes).map_err(|e| e.to_string())?;
         let main = snapshot.head.map(|head| (MAIN_SOURCE.into(), head));
         let mut view = View {
             config: snapshot.config.map(Into::into),
@@ -95,7 +84,8 @@ impl State {
             origins: snapshot.origins.into_iter().collect(),
             ..View::default()
         };
-        for StoredObject(object) in snapshot.objects {
+        for json in snapshot.objects {
+            let object = Object::from_canonical(json.get()).map_err(|e| e.to_string())?;
             view.index(&object);
             view.objects.insert(object.key().clone(), object.lean());
         }

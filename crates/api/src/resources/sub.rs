@@ -259,7 +259,9 @@ async fn bind(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     body::typed_as(&mut value, "v1", "Binding")?;
     let mut key = ask.key();
     match value["metadata"]["name"].as_str() {
-        Some(name) if key.name.is_empty() => key.name = name.into(),
+        Some(name) if key.name.is_empty() => {
+            key = model::Key::new(key.kind.clone(), &key.namespace, name)
+        }
         _ => write::named_as_path(ask, &value)?,
     }
     let node = value["target"]["name"].as_str().unwrap_or_default();

@@ -249,7 +249,7 @@ impl<'a> Rollout<'a> {
     fn goes_on(&self, survivors: &Survivors) -> bool {
         let collisions = self.status.collision_count.unwrap_or(0);
         let hash = kinds::template_hash(&self.deployment.spec.template, collisions);
-        let Key { namespace, name, .. } = self.object.key();
+        let (namespace, name) = (&self.object.key().namespace, &self.object.key().name);
         let set = Key::of::<ReplicaSet>(namespace, &format!("{name}-{hash}"));
         survivors.of_set(self.view, &set) > 0
     }
