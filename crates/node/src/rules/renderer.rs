@@ -59,8 +59,8 @@ impl Renderer {
             let sum = Some(Sum::new(&of_services));
             *self = Self { facts: Some(of_services), sum, ..Self::default() };
         }
-        let old = std::mem::replace(&mut self.objects, objects.to_vec());
-        for (name, changes) in changes(&old, objects) {
+        let (old, new) = update(&mut self.objects, objects);
+        for (name, changes) in changes(&old, new) {
             self.change(facts, name, changes);
         }
         if self.contested > 0 {
@@ -191,6 +191,16 @@ impl Sum {
 struct Changes<'a> {
     gone: Vec<&'a Object>,
     new: Vec<&'a Object>,
+}
+
+/// Makes a list equal to another one. Returns the old and the new objects between the beginning and
+/// the end that both have: the others are not even cloned, which would touch the memory of each.
+fn update<'a>(list: &mut Vec<Object>, new: &'a [Object]) -> (Vec<Object>, &'a [Object]) {
+    let is_same = |(a, b): &(&Object, &Object)| a.is_same(b);
+    let head = list.iter().zip(new).take_while(is_same).count();
+    let tail = list[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_same).count();
+    let (old, new) = (head..list.len() - tail, &new[head..new.len() - tail]);
+    (list.splice(old, new.iter().cloned()).collect(), new)
 }
 
 /// The differences of two lists by Service. In order of keys, the lists are compared object by
