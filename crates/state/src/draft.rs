@@ -108,6 +108,8 @@ impl Merger<'_> {
             merged.record = self.record(&adopt.record).ok();
         }
         adopt.upserts.retain_mut(|desired| match self.desired(desired) {
+            // That another source holds the object is the reason to tell, and `apply` tells it.
+            Err(_) if self.view.claimed(desired).is_some() => true,
             Err(Refusal::Invalid { problems }) if self.is_final => {
                 let problems = problems.into_iter().map(|problem| desired.origin.locate(problem));
                 merged.problems.extend(problems);
@@ -127,7 +129,7 @@ impl Merger<'_> {
     fn desired(&self, desired: &mut DesiredObject) -> Result<(), Refusal> {
         let key = desired.object.key();
         let has_run = is_hook(&desired.object) && desired.origin.ended.is_some();
-        if has_run || !is_built_in(key) || self.view.claimed(desired).is_some() {
+        if has_run || !is_built_in(key) {
             return Ok(());
         }
         let live = self.view.object(key);

@@ -92,6 +92,8 @@ mod tests {
             assert!(matches!(why, Unreadable::Newer(_)), "{why}");
             assert!(why.to_string().contains("update this server; nothing is lost"), "{why}");
         }
+        let leading = format!(r#"{{"version":{},"commands":7}}"#, LOG_VERSION + 1);
+        assert!(matches!(Entry::read(leading.as_bytes()), Err(Unreadable::Newer(_))));
         for (nobodys, why) in [(json!([{ "done": "x" }]), "invalid type"), (json!(7), "sequence")] {
             let found = refused(&entry(&nobodys));
             assert!(matches!(&found, Unreadable::Malformed(t) if t.contains(why)), "{found}");
