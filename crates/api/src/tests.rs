@@ -93,9 +93,14 @@ impl Fake {
 
     /// Applies commands as the log would.
     pub(super) fn apply(&self, commands: Vec<Command>) -> Vec<Outcome> {
+        self.apply_as(state::LOG_VERSION, commands)
+    }
+
+    /// Applies commands as a log of this format would.
+    pub(super) fn apply_as(&self, format: u16, commands: Vec<Command>) -> Vec<Outcome> {
         let mut state = self.state.lock().unwrap();
         let (draft, id) = (state::Draft::new(commands), RequestId(self.random()));
-        let entry = draft.entry(state.view(), id, self.now(), state::LOG_VERSION);
+        let entry = draft.entry(state.view(), id, self.now(), format);
         let outcomes = state.apply(entry);
         self.views.send_replace(state.view().clone());
         outcomes

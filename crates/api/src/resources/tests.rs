@@ -168,7 +168,8 @@ fn forget(backend: &Arc<Fake>) {
         let object = Object::from_value(&map).unwrap();
         Command::Write(vec![Op::Put { object, expect: Assume::Any, part: Part::Main }])
     };
-    backend.apply((0..=state::HISTORY_MAX).map(write).collect());
+    // Only the first format lets one entry write an object again and again.
+    backend.apply_as(1, (0..=state::HISTORY_MAX).map(write).collect());
     told_nothing(backend);
 }
 
