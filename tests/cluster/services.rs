@@ -316,8 +316,9 @@ fn services_answer_while_another_program_holds_the_lock_of_iptables() {
     holder.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     w.push(&[("svc.yaml", &service("web", 30081))], "another port");
     throughout(Duration::from_secs(30), "the old rules stay", || answer(30080).is_some());
+    let says = || w.talk(1).contains("another program holds the lock of iptables");
+    until("the agent names the lock", || says().then_some(()));
     drop(holder.stdin.take());
     holder.wait().unwrap();
     until("the new rules come", || answer(30081));
-    assert!(w.talk(1).contains("another program holds the lock of iptables"));
 }

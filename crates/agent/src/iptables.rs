@@ -326,7 +326,20 @@ impl Iptables {
             };
             place_all(&open_crate(family, name)?)
         };
-        blocking(&self.netns, "iptables", QUESTION_DEADLINE, work).await?
+        self.on_jumps(work).await
+    }
+
+    /// Does some work on jumps, whose calls wait for the lock of iptables without a limit.
+    async fn on_jumps<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        match blocking(&self.netns, "iptables", QUESTION_DEADLINE, work).await {
+            Err(CommandError::TimedOut { .. }) if self.backend == Backend::Legacy => {
+                Err(Error::Locked)
+            }
+            ended => ended?,
+        }
     }
 
     /// Removes all rules of the agent from the kernel: the jumps, then the chains.
@@ -336,7 +349,7 @@ impl Iptables {
         self.shown.clear();
         let (family, name) = (self.family, self.name);
         let work = move || remove_jumps(&open_crate(family, name)?);
-        blocking(&self.netns, "iptables", QUESTION_DEADLINE, work).await??;
+        self.on_jumps(work).await?;
         let there = self.chains_of_ours().await?;
         let text = Ruleset::default().to_restore_of([], &there);
         if text.is_empty() { Ok(()) } else { self.restore(&text).await }
