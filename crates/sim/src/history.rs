@@ -11,6 +11,8 @@
 //! Called by the simulator and by the tests of real servers. Never here: clocks; the order in which
 //! things are written down is enough.
 
+mod order;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::Revision;
@@ -19,7 +21,7 @@ use model::Revision;
 pub type Content = Option<u64>;
 
 /// What a client wants of an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deed {
     /// To read it.
     Read,
@@ -143,7 +145,7 @@ impl History {
         for call in &self.calls {
             objects.entry(&call.object).or_default().push(call);
         }
-        broken.extend(objects.iter().filter_map(|(object, calls)| unexplained(object, calls)));
+        broken.extend(objects.values().filter_map(|calls| order::unexplained(calls)));
         broken.extend(self.steps_back());
         self.judge_watches(&mut broken);
         let twice = self.effects.iter().filter(|(_, count)| **count > 1);
@@ -207,72 +209,6 @@ impl History {
             }
         }
     }
-}
-
-impl Call {
-    /// The content after the call, if its answer fits the content before it.
-    fn after(&self, before: Content) -> Option<Content> {
-        match (self.deed, self.answer) {
-            (Deed::Read, Answer::Found(found)) => (found == before).then_some(before),
-            (Deed::Read, _) => Some(before),
-            (Deed::Write(None), Answer::Refused) => before.is_none().then_some(None),
-            (Deed::Write(None), Answer::Done(_)) => before.is_some().then_some(None),
-            (Deed::Write(to), Answer::Done(_) | Answer::Silence) => Some(to),
-            (Deed::Exchange { from, to }, Answer::Done(_)) => (from == before).then_some(to),
-            (Deed::Exchange { from, to }, Answer::Silence) => {
-                Some(if from == before { to } else { before })
-            }
-            (Deed::Exchange { from, .. }, Answer::Refused) => (from != before).then_some(before),
-            (Deed::Write(_), Answer::Refused | Answer::Found(_))
-            | (Deed::Exchange { .. }, Answer::Found(_)) => None,
-        }
-    }
-}
-
-/// The calls that one order has placed: a bit for each.
-type CallSet = Vec<u64>;
-
-fn has(placed: &CallSet, at: usize) -> bool {
-    placed[at / 64] & 1 << (at % 64) != 0
-}
-
-/// Looks for an order that explains the answers about one object; describes the first call that
-/// none explains. Tries each pair of placed calls and content once (as Wing and Gong, 1993, with
-/// the memory of Lowe, 2017).
-fn unexplained(object: &str, calls: &[&Call]) -> Option<String> {
-    let start: (CallSet, Content) = (vec![0; calls.len().div_ceil(64)], None);
-    let mut tried: BTreeSet<(CallSet, Content)> = BTreeSet::from([start.clone()]);
-    let mut open = vec![start];
-    // The call at which the best order ends, and the content there.
-    let mut best: Option<(u64, &Call, Content)> = None;
-    while let Some((placed, content)) = open.pop() {
-        let left = || calls.iter().enumerate().filter(|(at, _)| !has(&placed, *at));
-        let next = left().filter_map(|(_, call)| Some((call.end?, *call)));
-        // Without an answer left, the order is complete.
-        let (end, first) = next.min_by_key(|(end, _)| *end)?;
-        if best.is_none_or(|(furthest, ..)| end > furthest) {
-            best = Some((end, first, content));
-        }
-        // Last comes what is tried first: the call that ended first.
-        let mut able: Vec<(usize, &Call)> =
-            left().filter(|(_, call)| call.begin < end).map(|(at, call)| (at, *call)).collect();
-        able.sort_by_key(|(_, call)| std::cmp::Reverse(call.end.unwrap_or(u64::MAX)));
-        for (at, call) in able {
-            let Some(after) = call.after(content) else { continue };
-            if call.end.is_none() && after == content {
-                // It needs no place, and each choice of such calls would be tried.
-                continue;
-            }
-            let mut placed = placed.clone();
-            placed[at / 64] |= 1 << (at % 64);
-            if tried.insert((placed.clone(), after)) {
-                open.push((placed, after));
-            }
-        }
-    }
-    let (_, call, content) = best?;
-    let (deed, answer) = (call.deed, call.answer);
-    Some(format!("{object}: no order of all calls explains {answer:?} to {deed:?}: {content:?}"))
 }
 
 #[cfg(test)]

@@ -1,0 +1,265 @@
+//! Looks for one order of all calls about an object that explains their answers.
+//!
+//! The search goes through the history once, and keeps all orders that explain it so far. A call
+//! gets its place when it ends, or when a call that ends needs it first (Lowe, "Testing for
+//! linearizability", 2017).
+//!
+//! A write without an answer may count at any later time, so `n` of them allow `2^n` orders. Two
+//! rules leave few of them. Such writes are all alike if nobody sees their content. And of two
+//! orders that differ only in their use of such writes, the one that has more left is enough.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{Answer, Call, Content, Deed};
+
+/// Stands for each content that no client has seen.
+const UNSEEN: Content = Some(u64::MAX);
+
+/// Numbers of writes without an answer.
+type SilentWrites = BTreeMap<Deed, usize>;
+
+/// What an order of the calls so far means for later calls.
+#[derive(Clone, Debug, Default)]
+struct Order {
+    content: Content,
+    /// The calls that have a place and have not ended yet.
+    early: BTreeSet<usize>,
+    used: SilentWrites,
+}
+
+/// The search at one place of the history.
+struct Search<'a> {
+    calls: &'a [&'a Call],
+    /// The calls that have begun, and whose answer is still to come.
+    open: BTreeSet<usize>,
+    silent: SilentWrites,
+    orders: Vec<Order>,
+}
+
+/// Describes the first call that no order explains.
+pub(super) fn unexplained(calls: &[&Call]) -> Option<String> {
+    let seen: BTreeSet<Content> = calls.iter().filter_map(|call| call.seen()).collect();
+    let blur = |to: Content| if to.is_none() || seen.contains(&to) { to } else { UNSEEN };
+    let begins = calls.iter().enumerate().map(|(number, call)| (call.begin, number));
+    let ends = calls.iter().enumerate().filter_map(|(number, call)| Some((call.end?, number)));
+    let places: BTreeMap<u64, usize> = begins.chain(ends).collect();
+    let (open, silent) = Default::default();
+    let mut search = Search { calls, open, silent, orders: vec![Order::default()] };
+    for (place, number) in places {
+        let Call { object, deed, answer, end, .. } = calls[number];
+        match (end, *deed) {
+            (None, Deed::Read) => {}
+            (None, Deed::Write(to)) => search.allow(Deed::Write(blur(to))),
+            (None, Deed::Exchange { from, to }) => {
+                search.allow(Deed::Exchange { from, to: blur(to) });
+            }
+            (Some(end), _) if *end != place => drop(search.open.insert(number)),
+            (Some(_), _) => {
+                let content = search.orders.first()?.content;
+                if !search.end(number) {
+                    let what = format!("{answer:?} to {deed:?}: {content:?}");
+                    return Some(format!("{object}: no order of all calls explains {what}"));
+                }
+            }
+        }
+    }
+    None
+}
+
+impl Search<'_> {
+    /// Lets one more write count from now on, or never.
+    fn allow(&mut self, write: Deed) {
+        *self.silent.entry(write).or_default() += 1;
+    }
+
+    /// Gives a call its place in each order, in every way. Returns whether an order is left.
+    fn end(&mut self, number: usize) -> bool {
+        let (mut waiting, mut tried) = (VecDeque::from(std::mem::take(&mut self.orders)), vec![]);
+        while let Some(mut order) = waiting.pop_front() {
+            if order.early.remove(&number) {
+                keep(&mut self.orders, &order);
+            } else if keep(&mut tried, &order) {
+                waiting.extend(self.with_open_call(&order));
+                waiting.extend(self.with_silent_write(&order));
+            }
+        }
+        self.open.remove(&number);
+        self.forget_used();
+        !self.orders.is_empty()
+    }
+
+    /// The order with each open call that can come next.
+    fn with_open_call(&self, order: &Order) -> Vec<Order> {
+        let next = self.open.difference(&order.early).filter_map(|number| {
+            let content = self.calls[*number].after(order.content)?;
+            let mut next = Order { content, ..order.clone() };
+            next.early.insert(*number);
+            Some(next)
+        });
+        next.collect()
+    }
+
+    /// The order with each write without an answer that can come next.
+    fn with_silent_write(&self, order: &Order) -> impl Iterator<Item = Order> {
+        let exchange = |to| Deed::Exchange { from: order.content, to };
+        let blind = self.silent.range(Deed::Write(None)..=Deed::Write(UNSEEN));
+        let all = blind.chain(self.silent.range(exchange(None)..=exchange(UNSEEN)));
+        all.filter(|(write, count)| order.uses(write) < **count).filter_map(|(write, _)| {
+            let (Deed::Write(content) | Deed::Exchange { to: content, .. }) = *write else {
+                return None;
+            };
+            let mut next = Order { content, ..order.clone() };
+            // A content never comes back, so that its exchange needs no count.
+            if !matches!(write, Deed::Exchange { from: Some(_), .. }) {
+                *next.used.entry(*write).or_default() += 1;
+            }
+            Some(next)
+        })
+    }
+
+    /// Forgets the writes that all orders have used.
+    fn forget_used(&mut self) {
+        let used = self.orders.first().map(|order| order.used.clone()).unwrap_or_default();
+        for write in used.keys() {
+            let count = self.orders.iter().map(|order| order.uses(write)).min().unwrap_or(0);
+            let orders = self.orders.iter_mut().map(|order| &mut order.used);
+            for writes in orders.chain([&mut self.silent]) {
+                let left = writes.remove(write).unwrap_or(0) - count;
+                writes.extend((left > 0).then_some((*write, left)));
+            }
+        }
+    }
+}
+
+/// Adds an order in place of those that it covers, unless another one covers it. Returns whether
+/// it was added.
+fn keep(orders: &mut Vec<Order>, order: &Order) -> bool {
+    let is_new = !orders.iter().any(|other| other.covers(order));
+    if is_new {
+        orders.retain(|other| !order.covers(other));
+        orders.push(order.clone());
+    }
+    is_new
+}
+
+impl Order {
+    fn uses(&self, write: &Deed) -> usize {
+        self.used.get(write).copied().unwrap_or(0)
+    }
+
+    /// Whether this order can go on in every way in which the other one can.
+    fn covers(&self, other: &Self) -> bool {
+        (self.content, &self.early) == (other.content, &other.early)
+            && self.used.iter().all(|(write, count)| *count <= other.uses(write))
+    }
+}
+
+impl Call {
+    /// The content that the client has read, or expects.
+    fn seen(&self) -> Option<Content> {
+        match (self.deed, self.answer) {
+            (_, Answer::Found(content)) | (Deed::Exchange { from: content, .. }, _) => {
+                Some(content)
+            }
+            _ => None,
+        }
+    }
+
+    /// The content after the call, if its answer fits the content before it.
+    fn after(&self, before: Content) -> Option<Content> {
+        match (self.deed, self.answer) {
+            (Deed::Read, Answer::Found(found)) => (found == before).then_some(before),
+            (Deed::Read, _) => Some(before),
+            (Deed::Write(None), Answer::Refused) => before.is_none().then_some(None),
+            (Deed::Write(None), Answer::Done(_)) => before.is_some().then_some(None),
+            (Deed::Write(to), Answer::Done(_) | Answer::Silence) => Some(to),
+            (Deed::Exchange { from, to }, Answer::Done(_) | Answer::Silence) => {
+                (from == before).then_some(to)
+            }
+            (Deed::Exchange { from, .. }, Answer::Refused) => (from != before).then_some(before),
+            (Deed::Write(_), Answer::Refused | Answer::Found(_))
+            | (Deed::Exchange { .. }, Answer::Found(_)) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Revision;
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+
+    use super::{super::History, *};
+
+    /// Three clients call an object. A third of their calls get no answer, and half of these count.
+    fn history(rng: &mut StdRng, count: u64) -> History {
+        let (mut history, mut content, mut read) = (History::default(), None, None);
+        let mut open: Vec<(usize, Answer)> = vec![];
+        for number in 1..=count {
+            let deeds = [None, read].map(|from| Deed::Exchange { from, to: Some(number) });
+            let deeds = [deeds, [Deed::Write(Some(number)), Deed::Write(None)], [Deed::Read; 2]];
+            let deed = deeds.as_flattened()[rng.random_range(0..6)];
+            let call = history.begin("a", deed);
+            let (answer, after) = match deed {
+                Deed::Read => (Answer::Found(content), content),
+                Deed::Write(None) if content.is_none() => (Answer::Refused, content),
+                Deed::Exchange { from, .. } if from != content => (Answer::Refused, content),
+                Deed::Write(to) | Deed::Exchange { to, .. } => (Answer::Done(Revision(number)), to),
+            };
+            let fate = rng.random_range(0..6);
+            content = if fate == 0 { content } else { after };
+            if fate > 1 {
+                read = if deed == Deed::Read { content } else { read };
+                open.push((call, answer));
+            }
+            while open.len() > if number == count { 0 } else { rng.random_range(0..3) } {
+                let (call, answer) = open.swap_remove(rng.random_range(0..open.len()));
+                history.end(call, answer);
+            }
+        }
+        history
+    }
+
+    fn is_explained(history: &History) -> bool {
+        unexplained(&history.calls.iter().collect::<Vec<_>>()).is_none()
+    }
+
+    /// Tries every order of the calls.
+    fn has_order(calls: &[&Call], content: Content) -> bool {
+        let Some(end) = calls.iter().filter_map(|call| call.end).min() else { return true };
+        (0..calls.len()).filter(|first| calls[*first].begin < end).any(|first| {
+            let rest = [&calls[..first], &calls[first + 1..]].concat();
+            calls[first].after(content).is_some_and(|content| has_order(&rest, content))
+        })
+    }
+
+    #[test]
+    fn the_search_finds_what_trying_every_order_finds() {
+        let (mut rng, mut wrong) = (StdRng::seed_from_u64(1), 0);
+        for _ in 0..3_000 {
+            let mut history = history(&mut rng, 9);
+            assert!(is_explained(&history), "{history:?}");
+            let (other, call) = (rng.random_range(0..9), rng.random_range(0..9));
+            let call = &mut history.calls[call];
+            call.answer = match call.answer {
+                Answer::Silence => Answer::Silence,
+                Answer::Found(_) => Answer::Found((other > 0).then_some(other)),
+                Answer::Done(_) => Answer::Refused,
+                Answer::Refused => Answer::Done(Revision(1)),
+            };
+            let expected = has_order(&history.calls.iter().collect::<Vec<_>>(), None);
+            assert_eq!(is_explained(&history), expected, "{history:?}");
+            wrong += usize::from(!expected);
+        }
+        assert!((500..2_500).contains(&wrong), "{wrong}");
+    }
+
+    /// What must not happen: the search for an order that does not exist never ends.
+    #[test]
+    fn a_long_history_with_many_lost_answers_is_judged() {
+        let mut history = history(&mut StdRng::seed_from_u64(1), 600);
+        assert!(is_explained(&history));
+        let call = history.begin("a", Deed::Read);
+        history.end(call, Answer::Found(Some(601)));
+        assert!(!is_explained(&history));
+    }
+}
