@@ -8,7 +8,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::Node;
-use model::{ClockSteps, Clocks, GroupKind, NodeName, Timestamp};
+use model::{ClockWatch, Clocks, GroupKind, NodeName, Timestamp};
 use plan::{
     Agenda, ENTRY_COMMANDS_MAX, Inputs, Pool, Proposal, Timing,
     survivors::{SettledView, Survivors},
@@ -47,9 +47,7 @@ pub struct Driver {
     start: Duration,
     addresses: Vec<SocketAddr>,
     survivors: Arc<Survivors>,
-    /// The clocks at the last round.
-    last: Clocks,
-    steps: ClockSteps,
+    clock: ClockWatch,
 }
 
 /// A command of a controller that State refused.
@@ -64,16 +62,16 @@ pub struct PlanRefusal<'a> {
 }
 
 impl Driver {
-    /// A driver for a new leader.
-    pub fn new(config: Arc<DriverConfig>, clocks: Clocks) -> Self {
+    /// A driver for a new leader. `clock` has the steps that the server has seen before it led.
+    pub fn new(config: Arc<DriverConfig>, clocks: Clocks, mut clock: ClockWatch) -> Self {
+        clock.note(clocks);
         Self {
             config,
             agenda: Agenda::default(),
             start: clocks.uptime,
             addresses: Vec::new(),
             survivors: Arc::default(),
-            last: clocks,
-            steps: ClockSteps::default(),
+            clock,
         }
     }
 
@@ -91,18 +89,18 @@ impl Driver {
         servers: ServerFacts,
         clocks: Clocks,
     ) -> Vec<Proposal> {
-        let step = clocks.step_since(self.last).inspect(|step| self.steps.push(*step));
+        let was_set = self.clock.note(clocks);
         // No change of State shows which objects these affect.
-        if self.has_news(agents) || self.addresses != servers.addresses || step.is_some() {
+        if self.has_news(agents) || self.addresses != servers.addresses || was_set {
             self.agenda = Agenda::default();
         }
-        (self.addresses, self.last) = (servers.addresses, clocks);
+        self.addresses = servers.addresses;
         self.survivors.clone_from(agents.survivors());
         let (last_heard, unheard) = self.last_heard(view, agents, servers.last_heard, clocks);
         let DriverConfig { timing, pool, root_ca } = &*self.config;
         let inputs = Inputs {
             now: clocks.now,
-            steps: &self.steps,
+            steps: self.clock.steps(),
             last_heard: &last_heard,
             unheard: &unheard,
             timing,

@@ -83,6 +83,26 @@ impl ClockSteps {
     }
 }
 
+/// Notices the steps of a wall clock between its readings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClockWatch {
+    last: Option<Clocks>,
+    steps: ClockSteps,
+}
+
+impl ClockWatch {
+    /// Notes a reading. Returns whether the clock was set since the last one.
+    pub fn note(&mut self, clocks: Clocks) -> bool {
+        let step = self.last.replace(clocks).and_then(|last| clocks.step_since(last));
+        step.inspect(|step| self.steps.push(*step)).is_some()
+    }
+
+    /// The steps so far.
+    pub fn steps(&self) -> &ClockSteps {
+        &self.steps
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

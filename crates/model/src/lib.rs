@@ -74,7 +74,7 @@ mod toleration;
 mod volume;
 
 pub use cidr::{Address, Cidr, CidrError};
-pub use clock::{ClockStep, ClockSteps, Clocks};
+pub use clock::{ClockStep, ClockSteps, ClockWatch, Clocks};
 pub use commit_failure::CommitFailure;
 pub use decoding::{explain, reworded};
 pub use hash::{fnv1a, fnv1a_from, name_suffix};

@@ -10,6 +10,7 @@ use std::{
 };
 
 use lead::{Agents, Driver, DriverConfig, ServerFacts};
+use model::ClockWatch;
 use plan::{
     Proposal,
     cluster::{agent_reports::answering, server_node},
@@ -24,6 +25,10 @@ use super::{Store, clock, keys::Keys, reviews::Reviews, webhooks::Caller};
 /// The time between two checks of the list of servers, and so the longest delay until pods know a
 /// new server.
 const SERVERS_EVERY: Duration = Duration::from_secs(10);
+
+/// The time between two readings of the clocks by a server that does not lead. When it leads later,
+/// it must know the steps of its clock: deadlines that began before a step would end early.
+const CLOCKS_EVERY: Duration = Duration::from_secs(10);
 
 /// The time until a leader that could not begin, or whose log took no commands, tries again.
 const LEAD_AGAIN: Duration = Duration::from_secs(1);
@@ -51,17 +56,20 @@ pub(super) async fn run(
     stats: Arc<DriverStats>,
     (mut keys, stop): (watch::Receiver<Arc<Keys>>, CancellationToken),
 ) {
-    let mut roles = store.roles();
+    let (mut roles, mut clock_watch) = (store.roles(), ClockWatch::default());
     while !stop.is_cancelled() {
+        clock_watch.note(clock::both());
         if roles.borrow_and_update().is_leader {
             let root_ca = keys.borrow_and_update().roots.clone();
             let config = Arc::new(DriverConfig { root_ca, ..config.clone() });
-            lead(&store, &agents, (&config, address), &stats, (&mut keys, &stop)).await;
+            let own = (&config, address, &mut clock_watch);
+            lead(&store, &agents, own, &stats, (&mut keys, &stop)).await;
         }
         tokio::select! {
             () = stop.cancelled() => return,
             changed = roles.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(LEAD_AGAIN), if store.is_leader() => {}
+            () = tokio::time::sleep(CLOCKS_EVERY) => {}
         }
     }
 }
@@ -71,7 +79,7 @@ pub(super) async fn run(
 async fn lead(
     store: &Store,
     agents: &SharedAgents,
-    (config, address): (&Arc<DriverConfig>, SocketAddr),
+    (config, address, clock_watch): (&Arc<DriverConfig>, SocketAddr, &mut ClockWatch),
     stats: &DriverStats,
     (keys, stop): (&mut watch::Receiver<Arc<Keys>>, &CancellationToken),
 ) {
@@ -80,7 +88,7 @@ async fn lead(
         return;
     }
     let start = clock::both();
-    let mut driver = Driver::new(config.clone(), start);
+    let mut driver = Driver::new(config.clone(), start, clock_watch.clone());
     let (mut views, mut roles, mut news) = (store.views(), store.roles(), agents.subscribe());
     let mut reviews = Reviews::new(Caller { store: store.clone() });
     tracing::info!(event = "leading", term = roles.borrow().term);
@@ -89,6 +97,7 @@ async fn lead(
         let reports = news.borrow_and_update().clone();
         let servers = servers(store, address, &view, clock::both().uptime - start.uptime);
         let begun = tokio::time::Instant::now();
+        clock_watch.note(clock::both());
         let planned = driver.next(&view, &reports, servers, clock::both());
         let planned = reviews.pass(&view, planned, &mut driver);
         if planned.is_empty() {

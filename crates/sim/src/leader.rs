@@ -62,7 +62,8 @@ impl World {
         let Some(server) = self.log.elect(pick) else { return };
         let term = self.log.term;
         let chat = self.chat.as_ref().map(Chat::hearer);
-        let (config, clocks) = (self.config.clone(), self.clocks());
+        let (config, clock) = (self.config.clone(), self.log.servers[server].clock.clone());
+        let clocks = (self.clocks(), clock);
         self.leading = Some(Leadership::new(term, config, chat.as_ref(), clocks));
         if self.log.servers.len() > 1 || term > 1 {
             self.story.tell(self.now, "leader", &format!("server {}", server + 1));
@@ -87,7 +88,13 @@ impl World {
 
     /// Sets the wall clocks of the servers ahead, or back by a negative time.
     pub(super) fn set_clock(&mut self, by_ms: i64) {
+        let before = self.clocks();
         self.clock_ahead_ms += by_ms;
+        let after = self.clocks();
+        for server in self.log.servers.iter_mut().filter(|server| server.up) {
+            server.clock.note(before);
+            server.clock.note(after);
+        }
         // The leader looks at the list of servers that often.
         self.drive_by(self.now + SERVERS_EVERY);
     }

@@ -7,7 +7,7 @@ use lead::{
     Agents, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork, Publisher,
     RevertWork, Reverter, Session,
 };
-use model::{Clocks, NodeName, Timestamp};
+use model::{ClockWatch, Clocks, NodeName, Timestamp};
 use plan::{Hearer, delivery::source_policy::guests};
 use state::{MAIN_SOURCE, View};
 
@@ -69,11 +69,11 @@ impl Leadership {
         term: u64,
         config: Arc<DriverConfig>,
         chat: Option<&Hearer>,
-        clocks: Clocks,
+        (clocks, clock): (Clocks, ClockWatch),
     ) -> Self {
         Self {
             term,
-            driver: Driver::new(config, clocks),
+            driver: Driver::new(config, clocks, clock),
             agents: Agents::default(),
             sessions: BTreeMap::new(),
             drive_at: None,

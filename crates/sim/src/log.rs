@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use model::{RequestId, Timestamp, fnv1a, fnv1a_from};
+use model::{ClockWatch, RequestId, Timestamp, fnv1a, fnv1a_from};
 use state::{
     Draft, Entry, LOG_VERSION, OutboxItem, Outcome, Severity, State, View, Violation, check,
     check_step,
@@ -52,6 +52,8 @@ pub(super) struct Server {
     /// covers.
     snapshots: Vec<(Arc<[u8]>, usize)>,
     pub(super) disk: Disk,
+    /// The steps of its clock since it started.
+    pub(super) clock: ClockWatch,
 }
 
 impl Server {
@@ -259,6 +261,7 @@ impl Log {
         this.applied = 0;
         this.state = State::default();
         this.looked_at = View::default();
+        this.clock = ClockWatch::default();
         if self.leader == Some(server) || !self.has_majority() {
             self.leader = None;
         }

@@ -52,7 +52,7 @@ fn silence_is_measured_by_a_clock_that_nobody_sets() {
     let hour = 3600;
     for set in [hour, -hour] {
         let (mut cluster, mut agents) = (Cluster::empty(), Agents::default());
-        let mut driver = Driver::new(Default::default(), clocks(0, 100));
+        let mut driver = Driver::new(Default::default(), clocks(0, 100), Default::default());
         agents.begin(&n1(), Duration::from_secs(101));
         settle(&mut driver, &mut cluster, &agents, clocks(1, 101));
         settle(&mut driver, &mut cluster, &agents, clocks(2 + set, 102));
@@ -69,7 +69,7 @@ fn a_node_has_its_full_time_to_contact_a_new_leader() {
     let mut agents = Agents::default();
     // This server has led before, and heard the node then.
     agents.begin(&n1(), Duration::from_secs(1));
-    let mut driver = Driver::new(Default::default(), clocks(1000, 1000));
+    let mut driver = Driver::new(Default::default(), clocks(1000, 1000), Default::default());
     settle(&mut driver, &mut cluster, &agents, clocks(1049, 1049));
     assert!(is_ready(&cluster));
     settle(&mut driver, &mut cluster, &agents, clocks(1050, 1050));

@@ -29,7 +29,7 @@ fn hello(cluster: &str) -> Hello {
 #[test]
 fn an_agent_with_survivors_waits_until_the_controllers_have_decided() {
     let (mut cluster, mut agents) = (Cluster::web(), Agents::default());
-    let mut driver = Driver::new(Default::default(), clocks(0, 0));
+    let mut driver = Driver::new(Default::default(), clocks(0, 0), Default::default());
     settle(&mut driver, &mut cluster, &agents, clocks(0, 0));
     agents.begin(&n1(), Duration::ZERO);
     let now = clocks(1, 1).now;
