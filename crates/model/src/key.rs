@@ -1,6 +1,6 @@
 //! The identity of an object.
 
-use std::{fmt, ops::Deref, sync::Arc};
+use std::{cmp::Ordering, fmt, ops::Deref, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -57,7 +57,7 @@ impl fmt::Display for GroupKind {
 pub struct Key(Arc<KeyParts>);
 
 /// The fields of a [`Key`].
-#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(PartialEq, Eq, Hash)]
 pub struct KeyParts {
     /// The kind, without a version.
     pub kind: GroupKind,
@@ -65,6 +65,23 @@ pub struct KeyParts {
     pub namespace: SmolStr,
     /// The name.
     pub name: SmolStr,
+}
+
+impl Ord for KeyParts {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Neighbours in a map have most parts in common, and short texts are equal without a call.
+        let order = |a: &SmolStr, b: &SmolStr| if a == b { Ordering::Equal } else { a.cmp(b) };
+        order(&self.kind.kind, &other.kind.kind)
+            .then_with(|| order(&self.kind.group, &other.kind.group))
+            .then_with(|| order(&self.namespace, &other.namespace))
+            .then_with(|| self.name.cmp(&other.name))
+    }
+}
+
+impl PartialOrd for KeyParts {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// A text that is not the path form of a key.

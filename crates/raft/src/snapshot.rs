@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use super::Error;
 use super::disk::{Disk, private_dir, sync_dir};
@@ -30,6 +30,8 @@ struct SnapshotState {
     current: Mutex<Option<SnapshotMeta>>,
     /// The snapshot that [`Snapshots::open`] has checked, until the first read takes it.
     opened: Mutex<Option<(SnapshotMeta, SnapshotBytes)>>,
+    /// The snapshot that was read last. Further readers share it as long as somebody holds it.
+    last_read: Mutex<Option<(SnapshotMeta, Weak<Vec<u8>>)>>,
 }
 
 impl Snapshots {
@@ -45,16 +47,23 @@ impl Snapshots {
             keys.turn_on();
         }
         let (dir, renewed, opened) = (dir.to_owned(), Mutex::default(), Mutex::new(opened));
-        Ok(Self(Arc::new(SnapshotState { dir, disk, keys, renewed, current, opened })))
+        let last_read = Mutex::default();
+        Ok(Self(Arc::new(SnapshotState { dir, disk, keys, renewed, current, opened, last_read })))
     }
 
     /// Reads the newest undamaged snapshot. Blocks.
     pub(super) fn read(&self) -> io::Result<Option<(SnapshotMeta, SnapshotBytes)>> {
-        let opened = lock(&self.0.opened).take();
-        if let Some(opened) = opened.filter(|(meta, _)| meta.last_log_id == self.covered()) {
-            return Ok(Some(opened));
-        }
-        let newest = newest(&self.0.dir, &self.0.keys).map_err(io::Error::other)?;
+        let shared = || {
+            let (meta, data) = lock(&self.0.last_read).clone()?;
+            Some((meta, data.upgrade()?))
+        };
+        let in_memory = lock(&self.0.opened).take().or_else(shared);
+        let newest = match in_memory.filter(|(meta, _)| meta.last_log_id == self.covered()) {
+            None => newest(&self.0.dir, &self.0.keys).map_err(io::Error::other)?,
+            found => found,
+        };
+        *lock(&self.0.last_read) =
+            newest.as_ref().map(|(meta, data)| (meta.clone(), Arc::downgrade(data)));
         if newest.is_none() && lock(&self.0.current).is_some() {
             let text = format!("no good snapshot is left in {}", self.0.dir.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));

@@ -62,6 +62,8 @@ impl<M: Machine> Node<M> {
         let (progress, applied) = watch::channel(AppliedIndex::default());
         let refusal = Refusal::default();
         let outputs = (digests.clone(), progress, refusal.clone());
+        // While it starts, openraft asks for the snapshot twice more.
+        let snapshot = snapshots.read().map_err(Error::io("read the newest snapshot"))?;
         let driver = Driver::new(machine, snapshots.clone(), outputs)
             .map_err(Error::io("restore the newest snapshot"))?;
         let addresses = Addresses::default();
@@ -71,6 +73,7 @@ impl<M: Machine> Node<M> {
             Some(why) => Error::Refused(why.clone()),
             None => stopped(error),
         })?;
+        drop(snapshot);
         let (role_sender, role) = watch::channel(Role::default());
         let tasks = Mutex::new(Vec::new());
         let room = Semaphore::new(PROPOSED_BYTES_MAX as usize);

@@ -14,7 +14,12 @@ use super::{
 impl View {
     /// Adds an object to every index.
     pub(super) fn index(&mut self, object: &Object) {
-        self.digest ^= digest(object);
+        self.index_with_digest(object, digest(object));
+    }
+
+    /// As [`index`](Self::index), for a caller that has the object's [`digest`].
+    pub(super) fn index_with_digest(&mut self, object: &Object, digest: u64) {
+        self.digest ^= digest;
         self.bytes += object.bytes().len() as u64;
         let key = object.key();
         if Kinds::is_definition(key) {
@@ -149,7 +154,8 @@ fn owners(object: &Object) -> Vec<SmolStr> {
     uids.chain(nobody).collect()
 }
 
-fn digest(object: &Object) -> u64 {
+/// The part of an object in [`View::digest`].
+pub(super) fn digest(object: &Object) -> u64 {
     fnv1a_from(fnv1a(object.key().to_path().as_bytes()), object.bytes())
 }
 

@@ -41,6 +41,7 @@ pub use kinds::is_part_pod;
 pub use model::MAIN_SOURCE;
 pub use reading::Unreadable;
 pub use server_node::{NO_AGENT, has_agent};
+pub use snapshot::SnapshotObject;
 pub use view::{Change, ClusterConfig, Ending, HISTORY_MAX, Head, Ipv6Ranges, Origin, View};
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use k8s_openapi::api::core::v1::{Pod, Service};
 use model::{Key, MAIN_SOURCE, Object, RequestId, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -10,6 +11,7 @@ use smol_str::SmolStr;
 use super::{
     apply::{DropMark, State},
     command::{Adopt, OutboxItem, Outcome},
+    index::digest,
     reading,
     view::{ClusterConfig, Head, Origin, View},
 };
@@ -37,6 +39,25 @@ struct Snapshot<O> {
     /// They are read as text, one after the other: to decode them would take most of a server's
     /// start.
     objects: Vec<O>,
+}
+
+/// An object of a snapshot with all that State must decode of it: most of the work of a start, and
+/// independent of the other objects.
+#[derive(Debug)]
+pub struct SnapshotObject {
+    object: Object,
+    digest: u64,
+}
+
+impl SnapshotObject {
+    /// Decodes the text of one object.
+    pub fn read(json: &str) -> Result<Self, String> {
+        let object = Object::from_canonical(json).map_err(|e| e.to_string())?;
+        // The indexes read these kinds.
+        object.view::<Pod>();
+        object.view::<Service>();
+        Ok(Self { digest: digest(&object), object })
+    }
 }
 
 impl State {
@@ -72,6 +93,15 @@ impl State {
     /// Reads State from bytes. It is an error when the bytes are not a snapshot, or come from a
     /// newer version.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, String> {
+        Self::from_snapshot_with(bytes, |texts| texts.into_iter().map(SnapshotObject::read))
+    }
+
+    /// As [`from_snapshot`](Self::from_snapshot), for a caller that has several threads to decode
+    /// the objects. `decode` keeps their order.
+    pub fn from_snapshot_with<'a, I: Iterator<Item = Result<SnapshotObject, String>>>(
+        bytes: &'a [u8],
+        decode: impl FnOnce(Vec<&'a str>) -> I,
+    ) -> Result<Self, String> {
         let snapshot: Snapshot<&RawValue> = reading::read(bytes).map_err(|e| e.to_string())?;
         let main = snapshot.head.map(|head| (MAIN_SOURCE.into(), head));
         let mut view = View {
@@ -84,10 +114,8 @@ impl State {
             origins: snapshot.origins.into_iter().collect(),
             ..View::default()
         };
-        for json in snapshot.objects {
-            let object = Object::from_canonical(json.get()).map_err(|e| e.to_string())?;
-            view.index(&object);
-            view.objects.insert(object.key().clone(), object.lean());
+        for object in decode(snapshot.objects.into_iter().map(RawValue::get).collect()) {
+            view.restore(object?);
         }
         let owned: Vec<Key> = view.origins.keys().cloned().collect();
         owned.iter().for_each(|key| view.note_drift(key));
@@ -100,5 +128,12 @@ impl State {
             outbox_next: snapshot.outbox_next,
             version: snapshot.version,
         })
+    }
+}
+
+impl View {
+    fn restore(&mut self, SnapshotObject { object, digest }: SnapshotObject) {
+        self.index_with_digest(&object, digest);
+        self.objects.insert(object.key().clone(), object.lean());
     }
 }
