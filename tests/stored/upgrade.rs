@@ -13,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mainstay::state::LOG_VERSION;
 use serde_json::{Value, json};
 
 use crate::{
@@ -225,8 +226,9 @@ fn machines_are_replaced_one_after_the_other_while_the_cluster_works() {
         replace_agent(&w, 2);
         commit = w.push(&[("last.yaml", &namespaced("last"))], "The last one");
         w.healthy(1, &commit);
+        let newest = format!("format={LOG_VERSION}");
         until("the servers write the newest format", || {
-            (1..=3).all(|node| log(&w, node).contains("format=3")).then_some(())
+            (1..=3).all(|node| log(&w, node).contains(&newest)).then_some(())
         });
         commit = w.push(&[("newest.yaml", &namespaced("newest"))], "In the newest format");
         w.healthy(1, &commit);
