@@ -2,7 +2,6 @@
 //! Each proxy and the backend are separate processes. Run with `cargo bench -- ingress`.
 
 use std::{
-    collections::BTreeMap,
     convert::Infallible,
     net::{SocketAddr, TcpListener as StdListener},
     path::Path,
@@ -15,7 +14,7 @@ use hyper::{Response, body::Bytes, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay::{
     ingress::{Addresses, Ingress, PortState},
-    model::{Key, Object},
+    model::{Object, Objects},
     node::ingress::Routes,
 };
 use serde_json::json;
@@ -120,11 +119,8 @@ fn routes(backend: SocketAddr) -> Result<Routes> {
         "spec": { "ports": [{ "port": 80 }] },
     });
     let sites = (0..300).map(|i| ingress(format!("site-{i}.example")));
-    let mut objects: BTreeMap<Key, Object> = BTreeMap::new();
-    for value in sites.chain([slice, web]) {
-        let object = Object::from_value(&value)?;
-        objects.insert(object.key().clone(), object);
-    }
+    let objects = sites.chain([slice, web]).map(|value| Ok(Object::from_value(&value)?));
+    let objects: Objects = objects.collect::<Result<_>>()?;
     Ok(Routes::of(&objects))
 }
 

@@ -16,7 +16,7 @@ use mainstay::{
         proxy::{Config, Proxy, ProxyInput, Report},
         reach::Reach,
     },
-    model::{NodeName, Object, Revision, Timestamp},
+    model::{NodeName, Object, Objects, Revision, Timestamp},
     node::{
         dns::Resolvers,
         encryption::Keyring,
@@ -159,7 +159,7 @@ fn introduce(
     generation: u64,
     [first, second]: [Option<Keyring>; 2],
 ) -> Result<()> {
-    let objects = vec![node(1, first)?, node(2, second)?];
+    let objects = Objects::from_iter([node(1, first)?, node(2, second)?]);
     for proxy in proxies {
         let (generation, objects) = (Revision(generation), objects.clone());
         proxy.desire(ProxyInput { generation, objects, ..ProxyInput::default() });

@@ -2,7 +2,7 @@
 //! forty containers, all pods at once; and one against `docker run`. Runs in a node of its own:
 //! needs root and dockerd. Run with `cargo bench -- pods` and `cargo bench -- start`.
 
-use std::{collections::BTreeMap, process::Command, time::Instant};
+use std::{process::Command, time::Instant};
 
 use crate::{
     common::{self, Result},
@@ -21,7 +21,7 @@ use mainstay::{
         driver::{self, Observation},
         image,
     },
-    model::{Key, NodeName, Object},
+    model::{NodeName, Object, Objects},
     node::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings},
 };
 use serde_json::json;
@@ -82,7 +82,7 @@ async fn with_agent(measurement: Measurement) -> Result<()> {
     };
     let settings = Settings { node: facts, dns, range: PodRange::parse(RANGE) };
     let (handle, mut seen, task) = driver::start(machine, settings);
-    handle.desired(BTreeMap::new()).await?;
+    handle.desired(Objects::default()).await?;
     // The first pod loads the sandbox image.
     agent(&handle, &mut seen, 1).await?;
     let (mut ours, mut theirs) = (vec![], vec![]);
@@ -126,8 +126,7 @@ async fn agent(
     seen: &mut tokio::sync::mpsc::Receiver<Observation>,
     count: usize,
 ) -> Result<f64> {
-    let objects: BTreeMap<Key, Object> =
-        (0..count).map(|n| pod(n).map(|o| (o.key().clone(), o))).collect::<Result<_>>()?;
+    let objects: Objects = (0..count).map(pod).collect::<Result<_>>()?;
     let begun = Instant::now();
     handle.desired(objects).await?;
     let mut running = std::collections::BTreeSet::new();
@@ -142,7 +141,7 @@ async fn agent(
     };
     tokio::time::timeout(common::DEADLINE, wait).await?;
     let took = common::ms(begun.elapsed());
-    handle.desired(BTreeMap::new()).await?;
+    handle.desired(Objects::default()).await?;
     let gone = async {
         while !node::leftovers().await.is_empty() {
             // The agent reports each pod that is gone.

@@ -1,4 +1,4 @@
-//! The time from a ready endpoint until it is reached from every node, among 1,000 Services:
+//! The time from a ready endpoint until it is reached from every node, among many Services:
 //! through the API, the log, the sessions and the rules of a real cluster. Run as root with
 //! `cargo bench -- reach`.
 
@@ -17,7 +17,8 @@ use crate::{
     world::{CALM, World},
 };
 
-const SERVICES: usize = 1_000;
+/// The part of the kernel that has the rules, and the number of Services.
+const CASES: [(&str, usize); 3] = [("iptables", 1_000), ("nftables", 1_000), ("nftables", 10_000)];
 const NODES: [u8; 2] = [1, 2];
 
 /// The number of changes, and the longest pause between two. The run is long enough for some of
@@ -32,25 +33,27 @@ const PORTS: [u16; 2] = [7001, 7002];
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/lab/endpointslices";
 
 pub(crate) fn run() -> Result<()> {
-    common::title(&format!(
-        "reach: an endpoint among {SERVICES} Services, from {} nodes",
-        NODES.len()
-    ));
+    common::title(&format!("reach: one endpoint, from {} nodes", NODES.len()));
+    CASES.into_iter().try_for_each(run_case)
+}
+
+fn run_case(case @ (proxy, services): (&str, usize)) -> Result<()> {
     let Some(w) = World::up("reach", 2) else { return Ok(()) };
     w.servers(1, CALM);
     w.healthy(1, &w.push(&[("lab.yaml", LAB)], "A namespace"));
     // A thread of its own goes from network to network.
     let times =
-        thread::scope(|scope| scope.spawn(|| measure(&w).map_err(|e| e.to_string())).join());
+        thread::scope(|scope| scope.spawn(|| measure(&w, case).map_err(|e| e.to_string())).join());
     let mut times = times.map_err(|_| "the measurement panicked")??;
     times.sort_by(f64::total_cmp);
     let (median, p99) = (common::median(&times), times[times.len() * 99 / 100 - 1]);
     let result = if p99 < 100.0 { "reached" } else { "NOT reached" };
+    eprint!("{services} Services in {proxy}: ");
     eprintln!("median {median:.0} ms, 99th percentile {p99:.0} ms (under 100: {result})");
     Ok(())
 }
 
-fn measure(w: &World) -> Result<Vec<f64>> {
+fn measure(w: &World, (proxy, services): (&str, usize)) -> Result<Vec<f64>> {
     let client = Client::new(w);
     let write = |request: (&str, &str), object: &Value| match client.ask(1, request, Some(object)) {
         Some((200 | 201, _)) => Ok(()),
@@ -62,7 +65,7 @@ fn measure(w: &World) -> Result<Vec<f64>> {
         let answer = move |mut stream: TcpStream| drop(stream.write_all(&port.to_be_bytes()));
         thread::spawn(move || listener.incoming().flatten().for_each(answer));
     }
-    for number in 0..SERVICES {
+    for number in 0..services {
         let service = json!({
             "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("s{number}")},
             "spec": {"clusterIP": (number == 0).then_some(SERVICE.0), "ports": [{"port": SERVICE.1}]},
@@ -70,7 +73,7 @@ fn measure(w: &World) -> Result<Vec<f64>> {
         write(("POST", "/api/v1/namespaces/lab/services"), &service)?;
         write(("POST", SLICES), &slice(number, PORTS[1]))?;
     }
-    w.agents(&NODES);
+    w.agents_with(&NODES, &format!("network: {{proxy: {proxy}}}\n"));
     reached(w, PORTS[1])?;
     let mut times = Vec::new();
     for port in PORTS.into_iter().cycle().take(CHANGES) {

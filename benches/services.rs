@@ -12,8 +12,11 @@ use std::{
 
 use mainstay::{
     agent::{iptables::Iptables, nftables::Nftables},
-    model::{NodeName, Object},
-    node::rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL, diff},
+    model::{NodeName, Object, Objects},
+    node::{
+        rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL, diff},
+        services::Services,
+    },
 };
 use nix::{
     libc::linger,
@@ -75,13 +78,16 @@ async fn change_of_chain() -> Result<()> {
     let mut iptables = Iptables::open(space.0.netns(), Family::Ipv4).await?;
     let (facts, mut renderer) = (facts(ProxyMode::Iptables)?, Renderer::default());
     let mut objects = objects(LOADED)?;
-    let mut before = renderer.render(&facts, &objects).rules;
+    let mut services = Services::of(&objects);
+    let mut before = renderer.render(&facts, &services).rules;
     iptables.sync(&before).await?;
     let (mut ours, mut theirs) = (vec![], vec![]);
     for last in 0..CHANGES {
-        objects[0] = slice(0, Ipv4Addr::new(10, 244, 3, u8::try_from(last)?))?;
+        let slice = slice(0, Ipv4Addr::new(10, 244, 3, u8::try_from(last)?))?;
         let begun = Instant::now();
-        let after = renderer.render(&facts, &objects).rules;
+        objects.insert(slice);
+        services.follow(&objects);
+        let after = renderer.render(&facts, &services).rules;
         iptables.sync(&after).await?;
         ours.push(ms(begun.elapsed()));
         let (text, begun) = (diff(&before, &after), Instant::now());
@@ -105,12 +111,15 @@ async fn change_and_connect() -> Result<()> {
         let mut nftables = Nftables::new(space.0.netns(), Family::Ipv4);
         let (facts, mut renderer) = (facts(ProxyMode::Nftables)?, Renderer::default());
         let mut objects = objects(count)?;
-        nftables.sync(&renderer.render(&facts, &objects).table.ok_or("no table")?).await?;
+        let mut services = Services::of(&objects);
+        nftables.sync(&renderer.render(&facts, &services).table.ok_or("no table")?).await?;
         let mut changes = vec![];
         for last in 0..CHANGES * 2 {
-            objects[0] = slice(0, Ipv4Addr::new(10, 244, 3, u8::try_from(last)?))?;
+            let slice = slice(0, Ipv4Addr::new(10, 244, 3, u8::try_from(last)?))?;
             let begun = Instant::now();
-            nftables.sync(&renderer.render(&facts, &objects).table.ok_or("no table")?).await?;
+            objects.insert(slice);
+            services.follow(&objects);
+            nftables.sync(&renderer.render(&facts, &services).table.ok_or("no table")?).await?;
             changes.push(ms(begun.elapsed()));
         }
         if few.is_empty() {
@@ -152,11 +161,11 @@ fn facts(mode: ProxyMode) -> Result<Facts<IpAddr>> {
 
 /// The rules for so many Services.
 fn program(mode: ProxyMode, count: usize) -> Result<Program> {
-    Ok(Renderer::default().render(&facts(mode)?, &objects(count)?))
+    Ok(Renderer::default().render(&facts(mode)?, &Services::of(&objects(count)?)))
 }
 
-/// So many Services with their EndpointSlices; the slice of the first one comes first.
-fn objects(count: usize) -> Result<Vec<Object>> {
+/// So many Services with their EndpointSlices.
+fn objects(count: usize) -> Result<Objects> {
     let service = |number: usize| {
         Ok(Object::from_value(&json!({
             "apiVersion": "v1", "kind": "Service",

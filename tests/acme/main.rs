@@ -65,7 +65,7 @@ impl Proxy {
         tokio::spawn(async move {
             loop {
                 let view = views.borrow_and_update().clone();
-                ingress.set_routes(Routes::of(&objects_for(&view, &node)));
+                ingress.set_routes(Routes::of(&objects_for(&view, &node).into_values().collect()));
                 if views.changed().await.is_err() {
                     return;
                 }

@@ -270,12 +270,17 @@ impl World {
 
     /// Makes machines join as nodes of the cluster.
     pub(crate) fn agents(&self, nodes: &[u8]) {
+        self.agents_with(nodes, "");
+    }
+
+    /// As [`agents`](Self::agents), with more lines in their configuration.
+    pub(crate) fn agents_with(&self, nodes: &[u8], lines: &str) {
         for &node in nodes {
             let (server, token, hash) = self.join_parts();
             let dir = self.agent_dir(node);
             let args = ["agent", "join", &server, "--token", &token, "--ca-hash", &hash];
             let config = self.path("agent.yaml");
-            fs::write(&config, DISK_OF_OTHERS).unwrap();
+            fs::write(&config, format!("{lines}{DISK_OF_OTHERS}")).unwrap();
             let own =
                 ["--dir", dir.to_str().unwrap(), "--address", &self.own_address(node).to_string()];
             let more = ["--config", config.to_str().unwrap(), "--detach"];

@@ -73,7 +73,7 @@ impl Agent {
 
     async fn desired(&self, objects: &[Value]) {
         let objects = objects.iter().map(|o| Object::from_value(o).unwrap());
-        self.handle.desired(objects.map(|o| (o.key().clone(), o)).collect()).await.unwrap();
+        self.handle.desired(objects.collect()).await.unwrap();
     }
 
     /// Reads observations until `done` holds for the newest status of `name`.

@@ -11,7 +11,7 @@ use std::{
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use model::{
-    Key, Object, Revision, Timestamp,
+    Key, Object, Objects, Revision, Timestamp,
     session::{AssignmentUpdate, ObservedPod, Survivor, Welcome},
 };
 use node::static_pod;
@@ -30,9 +30,9 @@ pub struct DesiredState {
     /// The settings of the cluster; `None` before the first session.
     pub welcome: Option<Welcome>,
     /// Every object, by key.
-    pub objects: BTreeMap<Key, Object>,
+    pub objects: Objects,
     /// The objects of an incomplete set; `None` when no set is under way.
-    coming: Option<BTreeMap<Key, Object>>,
+    coming: Option<Objects>,
     /// The welcome of a new cluster, while all other fields still belong to the old cluster. The
     /// new cluster replaces the old one when its first set is complete; until then, the node and
     /// its files stay as they are.
@@ -87,8 +87,8 @@ impl DesiredState {
             |pod: &Object| pod.controller().is_some_and(|c| c.kind.kind == "StatefulSet");
         let pods = self
             .objects
-            .values()
-            .filter(|o| o.key().is::<Pod>() && !static_pod::is_mirror(o))
+            .of_kind::<Pod>(None)
+            .filter(|pod| !static_pod::is_mirror(pod))
             .filter(|pod| !pod.is_terminating() || is_single(pod));
         let seen = pods.map(|pod| Some((pod, latest.get(pod.uid())?)));
         let seen: Vec<(&Object, &ObservedPod)> = seen.collect::<Option<_>>()?;
@@ -111,14 +111,14 @@ impl DesiredState {
             return Err(Older { sent: desired.generation, known: self.generation });
         }
         let mut objects = match (desired.whole, self.coming.take()) {
-            (true, _) => BTreeMap::new(),
+            (true, _) => Objects::default(),
             (false, Some(coming)) => coming,
             (false, None) => self.objects.clone(),
         };
         for key in &desired.deletes {
             objects.remove(key);
         }
-        objects.extend(desired.upserts.into_iter().map(|object| (object.key().clone(), object)));
+        objects.extend(desired.upserts);
         if desired.more {
             self.coming = Some(objects);
             return Ok(false);
@@ -129,13 +129,22 @@ impl DesiredState {
         Ok(true)
     }
 
+    /// The objects for the node's pods: with its static pods in place of their mirrors.
+    pub fn with_static_pods(&self, pods: &[Object]) -> Objects {
+        let mut objects = self.objects.clone();
+        let mirrors = self.objects.of_kind::<Pod>(None).filter(|pod| static_pod::is_mirror(pod));
+        mirrors.for_each(|mirror| objects.remove(mirror.key()));
+        objects.extend(pods.iter().cloned());
+        objects
+    }
+
     /// The pods that need Secrets which the agent does not have, as after a reboot.
     pub fn without_secrets(&self) -> Vec<String> {
-        let pods = self.objects.values().filter_map(|object| Some((object, object.view::<Pod>()?)));
+        let pods = self.objects.list::<Pod>();
         let lacks = |pod: &Pod| {
             let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
             let is_known =
-                |name: &str| self.objects.contains_key(&Key::of::<Secret>(namespace, name));
+                |name: &str| self.objects.get(&Key::of::<Secret>(namespace, name)).is_some();
             secrets_of(pod).any(|name| !is_known(name))
         };
         let waiting = pods.filter(|(_, pod)| lacks(pod));
@@ -220,8 +229,7 @@ impl Cache {
         let Some(file) = read::<File>(&self.path)? else { return Ok(None) };
         let has_secrets_on_disk = file.objects.iter().any(is_secret);
         let secrets = read::<Vec<Object>>(&self.secrets)?.unwrap_or_default();
-        let all = secrets.into_iter().chain(file.objects);
-        let objects = all.map(|o| (o.key().clone(), o)).collect();
+        let objects = secrets.into_iter().chain(file.objects).collect();
         let (generation, welcome) = (file.generation, file.welcome);
         let known = DesiredState { generation, welcome, objects, coming: None, other: None };
         Ok(Some(StoredState { known, has_secrets_on_disk }))
@@ -231,7 +239,7 @@ impl Cache {
     /// them.
     pub fn save(&self, known: &DesiredState) -> io::Result<()> {
         let (secrets, objects): (Vec<&Object>, Vec<&Object>) =
-            known.objects.values().partition(|object| is_secret(object));
+            known.objects.iter().partition(|object| is_secret(object));
         write_private(&self.secrets, &serde_json::to_vec(&secrets)?)?;
         let file = File {
             generation: known.generation,
@@ -274,7 +282,7 @@ mod tests {
     }
 
     fn names(known: &DesiredState) -> Vec<&str> {
-        known.objects.keys().map(|k| k.name.as_str()).collect()
+        known.objects.iter().map(|object| object.key().name.as_str()).collect()
     }
 
     #[test]
@@ -404,7 +412,7 @@ mod tests {
         std::fs::write(dir.path().join("desired.json"), serde_json::to_vec(&file).unwrap())
             .unwrap();
         let found = cache.load().unwrap().unwrap();
-        assert!(found.has_secrets_on_disk && found.known.objects.contains_key(secret.key()));
+        assert!(found.has_secrets_on_disk && found.known.objects.get(secret.key()).is_some());
 
         cache.save(&known).unwrap();
         let on_disk = std::fs::read_to_string(dir.path().join("desired.json")).unwrap();

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, stream::BoxStream};
 use model::{
-    ClockStep, Clocks, Key, Object, Timestamp,
+    ClockStep, Clocks, Objects, Timestamp,
     session::{ObservedEvent, ObservedPod},
 };
 use node::{
@@ -74,7 +74,7 @@ pub struct DriverEnd;
 impl<R: Runtime> PodsHandle<R> {
     /// Sends a whole desired set: this node's pods, and the ConfigMaps and Secrets that they use.
     /// Pods that are not in the set are stopped and removed.
-    pub async fn desired(&self, objects: BTreeMap<Key, Object>) -> Result<(), DriverEnd> {
+    pub async fn desired(&self, objects: Objects) -> Result<(), DriverEnd> {
         self.send(Request::Event(Box::new(Event::Desired(objects)))).await
     }
 
@@ -461,7 +461,7 @@ mod tests {
     /// The revert of a commit says why its pods ended, so the leader must have the reason first.
     #[test]
     fn the_reason_comes_before_the_end_of_a_pod() {
-        let key = Key::of::<Pod>("shop", "web-1");
+        let key = model::Key::of::<Pod>("shop", "web-1");
         let event = ObservedEvent {
             regarding: key.clone(),
             uid: "u".to_owned(),

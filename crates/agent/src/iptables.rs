@@ -120,6 +120,14 @@ pub struct Iptables {
     jumping: Arc<Mutex<()>>,
     /// The chain at which the next check of a large rule set continues.
     next_chain: Option<ChainKey>,
+    /// The check of a large rule set that is under way.
+    sample: Option<Sample>,
+}
+
+/// The chains that one check of a large rule set reads.
+struct Sample {
+    unread: std::vec::IntoIter<ChainKey>,
+    damaged: Vec<ChainKey>,
 }
 
 impl Iptables {
@@ -142,6 +150,7 @@ impl Iptables {
             shown: BTreeMap::new(),
             jumping: Arc::default(),
             next_chain: None,
+            sample: None,
         })
     }
 
@@ -224,10 +233,12 @@ impl Iptables {
     /// Repairs rules that another program has changed. Returns a sentence for each repair.
     pub async fn check(&mut self) -> Result<Vec<String>, Error> {
         let Some(written) = self.written.clone() else { return Ok(vec![]) };
+        while self.read_ahead().await? {}
+        let sample = self.sample.take();
         let damaged = if written.rule_count() <= RULES_READ_WHOLE_MAX {
             self.damaged_of_all(&written).await?
         } else {
-            self.damaged_of_some(&written).await?
+            sample.map(|sample| sample.damaged).unwrap_or_default()
         };
         let mut done = vec![];
         if !damaged.is_empty() {
@@ -268,7 +279,27 @@ impl Iptables {
         Ok(damaged)
     }
 
-    async fn damaged_of_some(&mut self, written: &Ruleset) -> Result<Vec<ChainKey>, Error> {
+    /// Reads one chain for the next [`check`](Self::check) of a large rule set, so that the caller
+    /// can write changes between two of them. Returns whether there was one left.
+    pub async fn read_ahead(&mut self) -> Result<bool, Error> {
+        let Some(written) = self.written.clone() else { return Ok(false) };
+        if self.sample.is_none() && written.rule_count() > RULES_READ_WHOLE_MAX {
+            self.sample = Some(self.next_sample(&written));
+        }
+        let next = self.sample.as_mut().and_then(|sample| sample.unread.next());
+        let Some(key) = next else { return Ok(false) };
+        let Some(rules) = written.chains().get(&key) else { return Ok(true) };
+        let lines = self.read_chain(&key).await?;
+        if !self.is_intact(&key, rules.len(), lines.as_deref())
+            && let Some(sample) = &mut self.sample
+        {
+            sample.damaged.push(key);
+        }
+        Ok(true)
+    }
+
+    /// The fixed chains, and the next ones of single Services.
+    fn next_sample(&mut self, written: &Ruleset) -> Sample {
         let fixed = FIXED_CHAINS.map(|(table, chain)| (table, chain.into()));
         let own = |key: &&ChainKey| !FIXED_CHAINS.contains(&(key.0, key.1.as_str()));
         let from = self.next_chain.take();
@@ -277,25 +308,17 @@ impl Iptables {
         let mut keys: Vec<ChainKey> = fixed.into_iter().collect();
         keys.extend(later.by_ref().take(CHAINS_PER_CHECK).cloned());
         self.next_chain = later.next().cloned();
-        let mut damaged = vec![];
-        for key in keys {
-            let Some(rules) = written.chains().get(&key) else { continue };
-            let (program, table) = (self.program(""), key.0.as_str());
-            let args = ["-w", LOCK_WAIT_SECONDS, "-t", table, "-S", key.1.as_str()];
-            let found = match run(&self.netns, &program, &args, "", QUESTION_DEADLINE).await {
-                Ok(text) => Some(text),
-                Err(CommandError::Failed { .. }) => None,
-                Err(other) => return Err(other.into()),
-            };
-            let lines = found.map(|text| {
-                let rules = text.lines().filter(|line| line.starts_with("-A "));
-                rules.map(str::to_owned).collect::<Vec<_>>()
-            });
-            if !self.is_intact(&key, rules.len(), lines.as_deref()) {
-                damaged.push(key);
-            }
-        }
-        Ok(damaged)
+        Sample { unread: keys.into_iter(), damaged: vec![] }
+    }
+
+    /// The rules of a chain in the kernel; `None` when the chain is missing.
+    async fn read_chain(&self, (table, chain): &ChainKey) -> Result<Option<Vec<String>>, Error> {
+        let args = ["-w", LOCK_WAIT_SECONDS, "-t", table.as_str(), "-S", chain.as_str()];
+        let text = match run(&self.netns, &self.program(""), &args, "", QUESTION_DEADLINE).await {
+            Err(CommandError::Failed { .. }) => return Ok(None),
+            text => text?,
+        };
+        Ok(Some(text.lines().filter(|line| line.starts_with("-A ")).map(str::to_owned).collect()))
     }
 
     /// Whether a chain is unchanged: it has the same number of rules, and the same text as in the

@@ -37,6 +37,7 @@ pub mod reach;
 mod readers;
 pub mod routes;
 pub mod runtime;
+mod saver;
 mod serve;
 pub mod servers;
 pub mod session;
@@ -63,12 +64,11 @@ use bollard::Docker;
 use futures_util::future::BoxFuture;
 use ingress::Ingress;
 use k8s_openapi::api::{
-    core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus, Service},
-    discovery::v1::EndpointSlice,
+    core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus},
     networking::v1::NetworkPolicy,
 };
 use model::{
-    Cidr, Key, NodeName, Object, Revision, SIZES_CONDITION, Timestamp, VolumeFolder,
+    Cidr, Key, NodeName, Object, Objects, Revision, SIZES_CONDITION, Timestamp, VolumeFolder,
     session::{Hello, ObservedEvent, ObservedPod, STATIC_PODS, ToAgent, ToServer, Welcome},
 };
 use node::{
@@ -78,10 +78,11 @@ use node::{
     ingress::{INGRESS_CONDITION, Routes},
     ipam::PodRange,
     paths::Tunnel,
-    pods::{Settings, is_for_pods},
+    pods::Settings,
     pressure::Condition,
     routes::REACH_CONDITION,
     rules::{self, HostPort, LocalPod},
+    services::is_of_service,
     shutdown::{self, PriorityGroup},
     static_pod, volumes,
 };
@@ -121,9 +122,6 @@ const FILES_EVERY: Duration = Duration::from_secs(20);
 
 /// The time between two reads of the list of the engine's images.
 const IMAGES_EVERY: Duration = Duration::from_secs(60);
-
-/// The time for which changes are collected before the desired state is written to disk.
-const SAVE_AFTER: Duration = Duration::from_millis(200);
 
 /// Most reports that wait for the session. When a report does not fit, the agent sends all reports
 /// again later.
@@ -344,9 +342,11 @@ impl Agent {
         let own_pods = pods.clone();
         let (leaving, is_leaving) = watch::channel(false);
         let (roots_tell, roots) = watch::channel(String::new());
+        let cache = Cache::new(&options.dir, &options.memory);
         let main = Main {
             roots: roots_tell,
-            cache: Cache::new(&options.dir, &options.memory),
+            saver: saver::Saver::new(cache.clone()),
+            cache,
             known: DesiredState::default(),
             facts,
             docker,
@@ -376,7 +376,6 @@ impl Agent {
             open: false,
             programmed: None,
             repairs: 0,
-            unsaved: false,
             behind: false,
             brought: false,
             tell,
@@ -531,6 +530,7 @@ struct Main {
     names: Arc<dns::Context>,
     pod_dns: PodDns,
     cache: Cache,
+    saver: saver::Saver,
     known: DesiredState,
     pods: PodsHandle<Machine>,
     /// The proxy for Services; runs once the node's pod range is known.
@@ -576,7 +576,6 @@ struct Main {
     programmed: Option<Revision>,
     /// The number of reported repairs of changed rules.
     repairs: u64,
-    unsaved: bool,
     /// Whether some reports did not fit into the session's queue.
     behind: bool,
     /// Whether the connected server has the report of the earlier cluster's survivors.
@@ -608,7 +607,6 @@ impl Main {
         let dialing = tokio::spawn(session::run(tls, servers, current_hello, news_tell, to_send));
         let mut images_at = Instant::now() + IMAGES_EVERY;
         let mut files_at = Instant::now() + FILES_EVERY;
-        let mut save_at = None;
         loop {
             let mut proxy_report = self.proxy.as_ref().map(Proxy::report);
             let (port_states, known_states) =
@@ -672,22 +670,15 @@ impl Main {
                         self.report_node(&reports);
                     }
                 }
-                () = sleep_until(save_at.unwrap_or(images_at)), if self.unsaved => {
-                    save_at = None;
-                    self.save();
-                }
-            }
-            if self.unsaved && save_at.is_none() {
-                save_at = Some(Instant::now() + SAVE_AFTER);
+                () = self.saver.due() => self.saver.save(&self.known).await,
             }
             self.catch_up(&reports);
             self.bring_survivors(&reports);
             hello_tell.send_replace(self.hello());
             self.tell_health();
         }
-        if self.unsaved {
-            self.save();
-        }
+        self.saver.save(&self.known).await;
+        self.saver.written().await;
         if let Some(ingress) = self.ingress.take() {
             ingress.stopped().await;
         }
@@ -708,7 +699,9 @@ impl Main {
         match self.cache.load() {
             Ok(Some(found)) => {
                 self.known = found.known;
-                self.unsaved = found.has_secrets_on_disk;
+                if found.has_secrets_on_disk {
+                    self.saver.changed();
+                }
                 let waiting = self.known.without_secrets();
                 if !waiting.is_empty() {
                     let pods = waiting.join(" ");
@@ -721,14 +714,6 @@ impl Main {
             }
             Ok(None) => {}
             Err(error) => tracing::warn!(event = "cache unreadable, waiting for a server", %error),
-        }
-    }
-
-    fn save(&mut self) {
-        self.unsaved = false;
-        if let Err(error) = self.cache.save(&self.known) {
-            tracing::warn!(event = "cache not written", %error);
-            self.unsaved = true;
         }
     }
 
@@ -753,13 +738,16 @@ impl Main {
                     if !welcome.roots.is_empty() {
                         self.roots.send_replace(welcome.roots.clone());
                     }
-                    self.unsaved |= self.known.greet(welcome);
+                    if self.known.greet(welcome) {
+                        self.saver.changed();
+                    }
                 }
                 ToAgent::Desired(desired) => {
-                    let was_elsewhere = self.known.is_elsewhere();
+                    let (was_elsewhere, before) =
+                        (self.known.is_elsewhere(), self.known.objects.clone());
                     match self.known.take(desired) {
                         Ok(true) => {
-                            self.unsaved = true;
+                            self.note_change(&before);
                             self.act().await;
                             self.report_static_pods(reports);
                             self.remove_volumes(reports);
@@ -778,6 +766,14 @@ impl Main {
         }
     }
 
+    /// Lets the desired state be written to the disk.
+    fn note_change(&mut self, before: &Objects) {
+        match self.known.objects.changes_since(before).all(is_of_service) {
+            true => self.saver.services_changed(&self.known),
+            false => self.saver.changed(),
+        }
+    }
+
     /// Stores the time until which a server has heard this node. Pods that must not run twice may
     /// run only for a limited time after it, also when the agent was restarted.
     async fn note_heard(&mut self, at: Timestamp) {
@@ -792,14 +788,8 @@ impl Main {
     /// Passes the desired state on to the pods and the network.
     async fn act(&mut self) {
         self.find_range().await;
-        let is_wanted =
-            |(key, object): &(&Key, &Object)| is_for_pods(key) && !static_pod::is_mirror(object);
-        let objects = self.known.objects.iter().filter(is_wanted).map(|(_, object)| object);
-        let objects: BTreeMap<Key, Object> = objects
-            .chain(&self.static_pods)
-            .map(|object| (object.key().clone(), object.clone()))
-            .collect();
-        let uids: BTreeSet<&str> = objects.values().map(Object::uid).collect();
+        let objects = self.known.with_static_pods(&self.static_pods);
+        let uids: BTreeSet<&str> = objects.of_kind::<Pod>(None).map(Object::uid).collect();
         self.latest.retain(|uid, seen| !seen.gone || uids.contains(uid.as_str()));
         // Before the rules: when the rules are reported as programmed, servers conclude that
         // removed endpoints get no requests any more.
@@ -833,12 +823,9 @@ impl Main {
     /// Sends the proxy the cluster's network objects and the ports of this node's pods.
     fn desire_network(&self) {
         let Some(proxy) = &self.proxy else { return };
-        let for_network =
-            |key: &Key| key.is::<Service>() || key.is::<EndpointSlice>() || key.is::<Node>();
-        let objects = self.known.objects.iter().filter(|(key, _)| for_network(key));
         proxy.desire(proxy::ProxyInput {
             generation: self.known.generation,
-            objects: objects.map(|(_, object)| object.clone()).collect(),
+            objects: self.known.objects.clone(),
             host_ports: self.pod_rules.0.clone(),
             isolation: self.pod_rules.1.clone(),
         });
@@ -848,12 +835,12 @@ impl Main {
     /// last report of each pod. Until this agent has inspected a pod, the status from the servers
     /// counts, because the pod may be older than the agent.
     fn find_pod_rules(&self) -> PodRules {
-        let policies = self.known.objects.values().filter_map(Object::view::<NetworkPolicy>);
-        let (mut host_ports, mut isolation) = (vec![], policies.clone().next().map(|_| vec![]));
+        let policies = Vec::from_iter(self.known.objects.views::<NetworkPolicy>());
+        let (mut host_ports, mut isolation) = (vec![], policies.first().map(|_| vec![]));
         for (pod, status) in self.pods_with_status() {
             host_ports.extend(rules::host_ports(pod, status));
             if let Some(pods) = &mut isolation {
-                pods.extend(LocalPod::of(pod, status, policies.clone()));
+                pods.extend(LocalPod::of(pod, status, policies.iter().copied()));
             }
         }
         isolation.iter_mut().for_each(|pods| pods.sort());
@@ -861,9 +848,7 @@ impl Main {
     }
 
     fn pods_with_status(&self) -> impl Iterator<Item = (&Pod, &PodStatus)> {
-        let pods = self.known.objects.iter().filter(|(key, _)| key.is::<Pod>());
-        pods.filter_map(|(_, object)| {
-            let pod = object.view::<Pod>()?;
+        self.known.objects.list::<Pod>().filter_map(|(object, pod)| {
             let status = match self.latest.get(object.uid()) {
                 Some(seen) => Some(&*seen.status).filter(|_| !seen.gone),
                 None => pod.status.as_ref(),
@@ -1028,7 +1013,8 @@ impl Main {
 
     /// Reports the pods that the node runs by itself, and their status, so that the API shows them.
     fn report_static_pods(&mut self, reports: &mpsc::Sender<ToServer>) {
-        let are_shown = static_pod::are_shown(&self.static_pods, self.known.objects.values());
+        let pods = self.known.objects.of_kind::<Pod>(None);
+        let are_shown = static_pod::are_shown(&self.static_pods, pods);
         if !are_shown && self.known.is_read(STATIC_PODS) {
             self.report(ToServer::StaticPods(self.static_pods.clone()), reports);
         }

@@ -9,7 +9,7 @@ use k8s_openapi::{
         core::v1::{self as core, Pod, PodSpec},
     },
 };
-use model::{Key, Object, Timestamp, session::FENCE_STOP_SECONDS};
+use model::{Key, Object, Objects, Timestamp, session::FENCE_STOP_SECONDS};
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -220,7 +220,7 @@ impl Assignment {
     /// has the pod's present credentials. `None` if the object is not a pod.
     pub fn of(
         object: &Object,
-        objects: &BTreeMap<Key, Object>,
+        objects: &Objects,
         node: &NodeFacts,
         dns: &PodDns,
         pod_ips: Addresses,

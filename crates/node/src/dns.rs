@@ -8,15 +8,20 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::Arc,
 };
 
+use imbl::OrdMap;
 use k8s_openapi::api::{
     core::v1::{Service, ServiceSpec},
     discovery::v1::{Endpoint, EndpointSlice},
 };
 use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
-use super::rules::{conditions, service_of};
+use super::{
+    rules::{conditions, service_of},
+    services::{ServiceObjects, Services},
+};
 
 mod cache;
 mod resolvers;
@@ -108,15 +113,15 @@ pub enum Data {
     Ptr(SmolStr),
 }
 
-/// The names of the cluster.
+/// The names of the cluster. A clone shares all data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zone {
     /// `cluster.local`, lower case.
     domain: SmolStr,
     /// The Services by namespace and name.
-    services: BTreeMap<SmolStr, BTreeMap<SmolStr, Entry>>,
+    services: OrdMap<SmolStr, OrdMap<SmolStr, Arc<Entry>>>,
     /// The names for the addresses of Services and their endpoints.
-    addresses: BTreeMap<IpAddr, BTreeSet<SmolStr>>,
+    addresses: OrdMap<IpAddr, BTreeSet<SmolStr>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,38 +164,67 @@ impl Zone {
         }
         let mut zone = Self { domain: lower(domain), ..Self::default() };
         for service in services {
-            let (Some(namespace), Some(name)) =
-                (service.metadata.namespace.as_deref(), service.metadata.name.as_deref())
-            else {
-                continue;
-            };
-            let slices = by_service.get(&(namespace, name)).map_or(&[][..], Vec::as_slice);
-            if let Some(entry) = entry(service, slices) {
-                zone.add(lower(namespace), lower(name), entry);
-            }
+            let slices = name_of(service).and_then(|name| by_service.get(&name));
+            zone.add(service, slices.map_or(&[], Vec::as_slice));
         }
         zone
     }
 
-    fn add(&mut self, namespace: SmolStr, name: SmolStr, entry: Entry) {
-        let service = format_smolstr!("{name}.{namespace}.svc.{}", self.domain);
-        match &entry {
-            Entry::Cluster(ips, _) => {
-                ips.iter().for_each(|ip| self.name_address(*ip, service.clone()));
+    /// Makes the zone of the Services `before` that of the Services `now`. The time follows the
+    /// number of Services that have changed.
+    pub fn follow(&mut self, before: &Services, now: &Services) {
+        for (old, new) in now.changes_since(before) {
+            if let Some(service) = old.and_then(ServiceObjects::service) {
+                self.remove(service);
             }
-            Entry::Headless(hosts) => {
-                for (host, Host { addresses, .. }) in hosts {
-                    let full = format_smolstr!("{host}.{service}");
-                    addresses.iter().for_each(|ip| self.name_address(*ip, full.clone()));
-                }
+            if let Some((service, new)) = new.and_then(ServiceObjects::service).zip(new) {
+                self.add(service, &Vec::from_iter(new.slices()));
             }
-            Entry::External(_) => {}
         }
-        self.services.entry(namespace).or_default().insert(name, entry);
     }
 
-    fn name_address(&mut self, ip: IpAddr, name: SmolStr) {
-        self.addresses.entry(ip).or_default().insert(name);
+    fn add(&mut self, service: &Service, slices: &[&EndpointSlice]) {
+        let Some(((namespace, name), entry)) = name_of(service).zip(entry(service, slices)) else {
+            return;
+        };
+        let (namespace, name) = (lower(namespace), lower(name));
+        for (ip, host) in self.reverse_names(&namespace, &name, &entry) {
+            self.addresses.entry(ip).or_default().insert(host);
+        }
+        self.services.entry(namespace).or_default().insert(name, entry.into());
+    }
+
+    fn remove(&mut self, service: &Service) {
+        let Some((namespace, name)) = name_of(service) else { return };
+        let (namespace, name) = (lower(namespace), lower(name));
+        let Some(others) = self.services.get_mut(&namespace) else { return };
+        let Some(entry) = others.remove(&name) else { return };
+        if others.is_empty() {
+            self.services.remove(&namespace);
+        }
+        for (ip, host) in self.reverse_names(&namespace, &name, &entry) {
+            let hosts = self.addresses.entry(ip).or_default();
+            hosts.remove(&host);
+            if hosts.is_empty() {
+                self.addresses.remove(&ip);
+            }
+        }
+    }
+
+    /// The addresses of a Service or of its hosts, each with its name.
+    fn reverse_names(&self, namespace: &str, name: &str, entry: &Entry) -> Vec<(IpAddr, SmolStr)> {
+        let service = format_smolstr!("{name}.{namespace}.svc.{}", self.domain);
+        match entry {
+            Entry::Cluster(ips, _) => ips.iter().map(|ip| (*ip, service.clone())).collect(),
+            Entry::Headless(hosts) => {
+                let all = hosts.iter().flat_map(|(host, Host { addresses, .. })| {
+                    let full = format_smolstr!("{host}.{service}");
+                    addresses.iter().map(move |ip| (*ip, full.clone()))
+                });
+                all.collect()
+            }
+            Entry::External(_) => vec![],
+        }
     }
 
     /// The cluster's domain, `cluster.local`.
@@ -255,7 +289,7 @@ impl Zone {
     /// Answers for a Service; `rest` are the labels before the namespace, last label first.
     fn answer_service(
         &self,
-        services: &BTreeMap<SmolStr, Entry>,
+        services: &OrdMap<SmolStr, Arc<Entry>>,
         name: &str,
         rest: &[&str],
         question: Question,
@@ -380,6 +414,11 @@ fn records(name: &str, data: impl IntoIterator<Item = Data>) -> Answer {
         return Answer::NoData;
     }
     Answer::Records { answers, additionals: vec![] }
+}
+
+/// The namespace and the name of a Service.
+fn name_of(service: &Service) -> Option<(&str, &str)> {
+    service.metadata.namespace.as_deref().zip(service.metadata.name.as_deref())
 }
 
 /// The DNS entry of a Service; `None` for a Service without a name in the DNS.

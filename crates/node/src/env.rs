@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, Container, EnvVarSource, ObjectFieldSelector, PersistentVolume,
     PersistentVolumeClaim, Pod, ResourceFieldSelector, Secret,
 };
-use model::{Key, Object, Quantity, Seal};
+use model::{Key, Object, Objects, Quantity, Seal};
 
 use super::{
     credentials::{CredentialNeed, Credentials},
@@ -22,7 +22,7 @@ pub struct Scope<'a> {
     /// The pod of the container.
     pub pod: &'a Pod,
     /// ConfigMaps, Secrets and other objects, by key.
-    pub objects: &'a BTreeMap<Key, Object>,
+    pub objects: &'a Objects,
     /// The facts of the node.
     pub node: &'a NodeFacts,
     /// The pod's addresses, once the pod has them.
@@ -80,7 +80,8 @@ impl<'a> Scope<'a> {
     /// volume: the servers report the reason.
     pub fn volume(&self, claim: &str) -> Result<(&'a Key, &'a PersistentVolume), String> {
         let key = Key::of::<PersistentVolumeClaim>(self.namespace(), claim);
-        let (key, object) = self.objects.get_key_value(&key).ok_or_else(String::new)?;
+        let object = self.objects.get(&key).ok_or_else(String::new)?;
+        let key = object.key();
         let claim = object.view::<PersistentVolumeClaim>().and_then(|claim| claim.spec.as_ref());
         let name = claim.and_then(|spec| spec.volume_name.as_deref()).unwrap_or_default();
         let volume = self.objects.get(&Key::of::<PersistentVolume>("", name));
@@ -332,7 +333,7 @@ mod tests {
                 "metadata": {"name": "sec", "namespace": "shop"}, "data": {"pw": "aHVudGVyMg=="}}),
         ];
         let objects = objects.iter().map(|o| Object::from_value(o).unwrap());
-        let objects = objects.map(|o| (o.key().clone(), o)).collect();
+        let objects = objects.collect();
         let node = NodeFacts {
             name: model::NodeName::new("n1"),
             ip: "192.0.2.1".into(),

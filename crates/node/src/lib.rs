@@ -37,6 +37,7 @@ pub mod sandbox;
 pub mod security;
 pub mod seen;
 mod service_env;
+pub mod services;
 pub mod shutdown;
 pub mod static_pod;
 pub mod status;

@@ -31,7 +31,7 @@ pub use self::{
     find::{Location, Missing, PodTarget},
     words::{Effect, Event, Settings},
 };
-use model::{Key, Object, Timestamp, session::FENCE_SECONDS};
+use model::{Key, Objects, Timestamp, session::FENCE_SECONDS};
 
 use self::{record::Pod, words::is_start};
 use super::machine::{Error, FoundImage, MachinePod};
@@ -67,7 +67,7 @@ const LAST_LINES_MAX: usize = 8;
 const LAST_LINES_BYTES_MAX: usize = 800;
 
 /// Whether the node needs objects of this kind to run pods.
-pub fn is_for_pods(key: &Key) -> bool {
+fn is_for_pods(key: &Key) -> bool {
     key.is::<CorePod>()
         || key.is::<ConfigMap>()
         || key.is::<Secret>()
@@ -83,7 +83,7 @@ pub fn is_for_pods(key: &Key) -> bool {
 #[derive(Debug)]
 pub struct Pods {
     settings: Settings,
-    objects: BTreeMap<Key, Object>,
+    objects: Objects,
     /// Whether the complete list of desired pods has arrived: all other pods are then removed.
     desired: bool,
     /// Whether the machine was listed and has answered since then.
@@ -111,7 +111,7 @@ impl Pods {
     pub fn new(settings: Settings) -> (Self, Vec<Effect>) {
         let pods = Self {
             settings,
-            objects: BTreeMap::new(),
+            objects: Objects::default(),
             desired: false,
             connected: false,
             listed: false,
@@ -228,17 +228,15 @@ impl Pods {
 
     // --- events ---
 
-    fn on_desired(&mut self, objects: BTreeMap<Key, Object>, now: Timestamp) {
+    fn on_desired(&mut self, objects: Objects, now: Timestamp) {
         self.desired = true;
+        let has_news = objects.changes_since(&self.objects).any(is_for_pods);
         self.objects = objects;
         for pod in self.pods.values_mut() {
             pod.object = None;
         }
-        for (key, object) in &self.objects {
-            if !key.is::<CorePod>() || object.uid().is_empty() {
-                continue;
-            }
-            let uid = object.uid().to_owned();
+        for object in self.objects.of_kind::<CorePod>(None).filter(|pod| !pod.uid().is_empty()) {
+            let (key, uid) = (object.key(), object.uid().to_owned());
             let pod = self.pods.entry(uid).or_insert_with(|| Pod::new(key.clone(), now));
             pod.object = Some(object.clone());
             if pod.status.is_none() {
@@ -248,7 +246,7 @@ impl Pods {
                 pod.recall_probes();
             }
         }
-        for (uid, pod) in &mut self.pods {
+        for (uid, pod) in self.pods.iter_mut().filter(|(_, pod)| has_news || pod.want.is_none()) {
             pod.refresh(uid, &self.objects, &self.settings);
         }
         self.pods.retain(|_, p| p.object.is_some() || !p.gone);

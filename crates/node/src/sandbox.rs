@@ -6,7 +6,7 @@ use k8s_openapi::api::{
     core::v1::{Container, PodSpec},
     node::v1::RuntimeClass,
 };
-use model::{Key, Object};
+use model::{Key, Object, Objects};
 
 use super::{
     env::Scope,
@@ -156,7 +156,7 @@ fn users(spec: &PodSpec) -> Users {
 }
 
 /// The handler of the pod's RuntimeClass.
-fn runtime(spec: &PodSpec, objects: &BTreeMap<Key, Object>) -> Result<Option<String>, String> {
+fn runtime(spec: &PodSpec, objects: &Objects) -> Result<Option<String>, String> {
     let Some(name) = spec.runtime_class_name.as_deref().filter(|name| !name.is_empty()) else {
         return Ok(None);
     };
@@ -191,7 +191,7 @@ mod tests {
         };
         let scope = Scope {
             pod: &pod,
-            objects: &[(class.key().clone(), class)].into(),
+            objects: &Objects::from_iter([class]),
             node: &node,
             pod_ips: crate::ipam::Addresses::default(),
             credentials: &Credentials::new(),

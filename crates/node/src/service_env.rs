@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort};
-use model::{GroupKind, Key, Object};
+use model::{Key, Object, Objects};
 
 /// The Service of the API, which every pod gets.
 const API: (&str, &str) = ("default", "kubernetes");
@@ -12,7 +12,7 @@ const API: (&str, &str) = ("default", "kubernetes");
 /// The variables for a pod in `namespace`: always those of the API, and with `links` also those of
 /// the Services in its namespace.
 pub(super) fn service_env(
-    objects: &BTreeMap<Key, Object>,
+    objects: &Objects,
     namespace: &str,
     links: bool,
 ) -> BTreeMap<String, String> {
@@ -22,10 +22,8 @@ pub(super) fn service_env(
     if !links {
         return env;
     }
-    let kind = GroupKind::of::<Service>();
-    let own = objects.range(Key::new(kind.clone(), namespace, "")..);
-    let own = own.take_while(|(key, _)| key.kind == kind && key.namespace == namespace);
-    own.filter_map(|(_, object)| object.view()).for_each(|service| add(&mut env, service));
+    let own = objects.of_kind::<Service>(Some(namespace));
+    own.filter_map(Object::view).for_each(|service| add(&mut env, service));
     env
 }
 
@@ -82,10 +80,9 @@ mod tests {
             let value = json!({ "apiVersion": "v1", "kind": "Service",
                 "metadata": { "name": name, "namespace": namespace },
                 "spec": { "clusterIP": ip, "ports": ports } });
-            let object = Object::from_value(&value).unwrap();
-            (object.key().clone(), object)
+            Object::from_value(&value).unwrap()
         };
-        let objects = BTreeMap::from([
+        let objects = Objects::from_iter([
             service(
                 "default",
                 "kubernetes",

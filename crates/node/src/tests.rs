@@ -7,7 +7,7 @@ mod images;
 mod paths;
 mod restarts;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use expect_test::{Expect, expect};
 use model::{NodeName, Object, Timestamp};
@@ -52,7 +52,7 @@ impl World {
     fn want(&self) -> Assignment {
         let object = Object::from_value(&self.pod).unwrap();
         let objects = self.objects.iter().map(|o| Object::from_value(o).unwrap());
-        let objects: BTreeMap<_, _> = objects.map(|o| (o.key().clone(), o)).collect();
+        let objects = objects.collect();
         let node = NodeFacts {
             name: NodeName::new("n1"),
             ip: "192.0.2.1".into(),

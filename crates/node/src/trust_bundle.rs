@@ -46,8 +46,7 @@ fn of_signer<'a>(
 ) -> Result<Vec<&'a ClusterTrustBundle>, String> {
     let Some(selector) = &projection.label_selector else { return Ok(vec![]) };
     let selector = Selector::from_label_selector(selector).map_err(|e| e.to_string())?;
-    let bundles = scope.objects.iter().filter(|(key, _)| key.is::<ClusterTrustBundle>());
-    let bundles = bundles.filter_map(|(_, object)| object.view::<ClusterTrustBundle>());
+    let bundles = scope.objects.views::<ClusterTrustBundle>();
     let is_selected = |bundle: &&ClusterTrustBundle| {
         let labels = bundle.metadata.labels.as_ref();
         bundle.spec.signer_name.as_deref() == Some(signer) && selector.matches(labels)
@@ -73,8 +72,7 @@ mod tests {
                 "kind": "ClusterTrustBundle",
                 "metadata": {"name": name, "labels": {"stage": stage}},
                 "spec": {"signerName": signer, "trustBundle": text}});
-            let object = Object::from_value(&object).unwrap();
-            (object.key().clone(), object)
+            Object::from_value(&object).unwrap()
         };
         let objects = [
             bundle("own", None, "", pem("own")),
@@ -89,7 +87,8 @@ mod tests {
             cpu_milli: 1000,
             memory_bytes: 1000,
         };
-        let (pod, objects, credentials) = (Default::default(), objects.into(), Credentials::new());
+        let (pod, objects, credentials) =
+            (Default::default(), objects.into_iter().collect(), Credentials::new());
         let scope = Scope {
             pod: &pod,
             objects: &objects,

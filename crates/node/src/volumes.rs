@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, Container, DownwardAPIVolumeFile, KeyToPath, NFSVolumeSource, PersistentVolume,
     PodCertificateProjection, PodSpec, Secret, ServiceAccountTokenProjection, Volume,
 };
-use model::{Key, LOCAL_DRIVER, Object, Quantity, VolumeFolder};
+use model::{Key, LOCAL_DRIVER, Object, Objects, Quantity, VolumeFolder};
 use sha2::{Digest, Sha256};
 
 use super::{credentials::CredentialNeed, env::Scope, pull_policy::PullPolicy, trust_bundle};
@@ -320,10 +320,11 @@ const CLAIMED: &str = "kubernetes.io/pv-protection";
 
 /// The folders among `held` whose data are to be deleted: the volume is being deleted, no claim has
 /// it, and its policy is `Delete`. A volume that is deleted while a claim has it keeps its data.
-pub fn to_remove(objects: &BTreeMap<Key, Object>, held: &[VolumeFolder]) -> Vec<VolumeFolder> {
+pub fn to_remove(objects: &Objects, held: &[VolumeFolder]) -> Vec<VolumeFolder> {
     let is_claimed =
         |o: &Object| o.meta().finalizers.iter().flatten().any(|finalizer| finalizer == CLAIMED);
-    let leaving = objects.values().filter(|o| o.is_terminating() && !is_claimed(o));
+    let leaving = objects.of_kind::<PersistentVolume>(None);
+    let leaving = leaving.filter(|o| o.is_terminating() && !is_claimed(o));
     let specs = leaving.filter_map(|o| o.view::<PersistentVolume>()?.spec.as_ref());
     let deleted =
         specs.filter(|spec| spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete"));
@@ -336,8 +337,8 @@ pub fn to_remove(objects: &BTreeMap<Key, Object>, held: &[VolumeFolder]) -> Vec<
 }
 
 /// The sizes of the folders among `held`, by their ids, as their volumes say them now.
-pub fn sizes(objects: &BTreeMap<Key, Object>, held: &[VolumeFolder]) -> BTreeMap<String, u64> {
-    let volumes = objects.values().filter(|o| !o.is_terminating());
+pub fn sizes(objects: &Objects, held: &[VolumeFolder]) -> BTreeMap<String, u64> {
+    let volumes = objects.of_kind::<PersistentVolume>(None).filter(|o| !o.is_terminating());
     let sizes = volumes.filter_map(|object| {
         let volume = object.view::<PersistentVolume>()?;
         let csi = volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver == LOCAL_DRIVER)?;
@@ -538,7 +539,7 @@ mod tests {
                 "metadata": {"name": "evil", "namespace": "shop"}, "data": {"..data": "x"}}),
         ];
         let objects = objects.iter().map(|o| Object::from_value(o).unwrap());
-        let objects = objects.map(|o| (o.key().clone(), o)).collect();
+        let objects = objects.collect();
         let node = NodeFacts {
             name: NodeName::new("n1"),
             ip: "192.0.2.1".into(),
@@ -718,7 +719,7 @@ mod tests {
                 volume["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
             }
             let object = Object::from_value(&volume).unwrap();
-            !to_remove(&[(object.key().clone(), object)].into(), &held).is_empty()
+            !to_remove(&Objects::from_iter([object]), &held).is_empty()
         };
         let free = || json!(["local.mainstay.io/folder"]);
         assert!(removed(true, free(), "Delete"));

@@ -8,7 +8,7 @@ use std::{
 
 use agent::{cache::DesiredState, facts::MachineFacts};
 use k8s_openapi::{
-    api::core::v1::{Node as CoreNode, NodeStatus, NodeSystemInfo},
+    api::core::v1::{Node as CoreNode, NodeStatus, NodeSystemInfo, Pod},
     apimachinery::pkg::apis::meta::v1::Time,
 };
 use model::{
@@ -19,7 +19,7 @@ use node::{
     NodeFacts,
     files::PodDns,
     ipam::PodRange,
-    pods::{Effect, Event, Pods, Settings, is_for_pods},
+    pods::{Effect, Event, Pods, Settings},
     volumes,
 };
 
@@ -294,9 +294,8 @@ impl Node {
         for folder in volumes::to_remove(&agent.known.objects, &held) {
             self.machine.folders.remove(&folder);
         }
-        let objects = agent.known.objects.iter().filter(|(key, _)| is_for_pods(key));
-        let objects: BTreeMap<Key, Object> = objects.map(|(k, o)| (k.clone(), o.clone())).collect();
-        let uids: BTreeSet<&str> = objects.values().map(Object::uid).collect();
+        let objects = agent.known.with_static_pods(&[]);
+        let uids: BTreeSet<&str> = objects.of_kind::<Pod>(None).map(Object::uid).collect();
         agent.latest.retain(|uid, seen| !seen.gone || uids.contains(uid.as_str()));
         let event = Event::Desired(objects);
         self.apply_into(event, now, wants);

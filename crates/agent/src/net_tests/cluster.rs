@@ -155,7 +155,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
         pods.push(pod);
         proxies.push(Proxy::start(config(&cluster, number)));
     }
-    let objects = vec![
+    let objects = [
         web(),
         web_at(&[(a, "n1"), (b, "n2")]),
         node("n1", "10.244.1.0/24", "172.31.78.1"),
@@ -164,7 +164,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
     for proxy in &proxies {
         proxy.desire(ProxyInput {
             generation: Revision(1),
-            objects: objects.clone(),
+            objects: objects.iter().cloned().collect(),
             ..ProxyInput::default()
         });
         proxy.look();

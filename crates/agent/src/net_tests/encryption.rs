@@ -93,6 +93,7 @@ fn introduce(proxies: &[Proxy; 2], generation: u64, keyrings: [Option<Keyring>; 
     let all = [both.clone(), vec![node(3, None)]].concat();
     for (proxy, objects) in proxies.iter().zip([all, both]) {
         let generation = Revision(generation);
+        let objects = objects.into_iter().collect();
         proxy.desire(ProxyInput { generation, objects, ..ProxyInput::default() });
     }
 }

@@ -315,7 +315,15 @@ async fn a_large_set_is_repaired_by_samples() {
     let mut rules = opened(&lab).await;
     rules.sync(&program(ProxyMode::Iptables, &objects)).await.unwrap();
     assert_eq!(rules.check().await.unwrap(), Vec::<String>::new());
+    // Changes between the steps of a check are no damage, and hide none.
+    assert!(rules.read_ahead().await.unwrap());
+    rules.sync(&program(ProxyMode::Iptables, &objects[2..])).await.unwrap();
+    while rules.read_ahead().await.unwrap() {}
+    rules.sync(&program(ProxyMode::Iptables, &objects)).await.unwrap();
+    assert_eq!(rules.check().await.unwrap(), Vec::<String>::new());
     lab.tool("node", "iptables -t nat -F");
+    while rules.read_ahead().await.unwrap() {}
+    rules.sync(&program(ProxyMode::Iptables, &objects)).await.unwrap();
     assert!(!rules.check().await.unwrap().is_empty());
     let chains = lab.tool("node", "iptables-save -t nat").matches("\n-A KUBE-SVC-").count();
     assert_eq!(chains, 800 * 3);
@@ -625,7 +633,7 @@ fn desired(generation: u64, endpoints: &[(Ipv4Addr, &str)]) -> ProxyInput {
         node("n2", "10.244.2.0/24", "192.168.7.1"),
         object(json!({"metadata": {"name": "x", "namespace": "shop"}}), "v1", "ConfigMap"),
     ];
-    let objects = [of_both_families(&[web(), web_at(endpoints)]), nodes.into()].concat();
+    let objects = of_both_families(&[web(), web_at(endpoints)]).into_iter().chain(nodes).collect();
     ProxyInput { generation: Revision(generation), objects, ..ProxyInput::default() }
 }
 

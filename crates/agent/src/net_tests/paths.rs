@@ -139,6 +139,7 @@ impl Fabric {
             service("api", json!({"clusterIP": API, "ports": [port]})),
             slice("api", ("https", 6443), "TCP", &[([192, 168, 7, 1].into(), "n1")]),
         ];
+        let objects = objects.into_iter().collect();
         proxy.desire(ProxyInput { generation: Revision(1), objects, ..ProxyInput::default() });
         proxy
     }

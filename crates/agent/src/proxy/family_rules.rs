@@ -1,12 +1,14 @@
 //! Programs the rules of one family of addresses, and drops the UDP flows that no longer match.
 //!
-//! In: the facts of the node and the cluster's objects. Out: the kernel follows them, or an error
+//! In: the facts of the node and the cluster's Services. Out: the kernel follows them, or an error
 //! in one line.
 
 use std::{net::IpAddr, sync::Arc};
 
-use model::Object;
-use node::rules::{Facts, Family, Renderer, UdpFronts, stale};
+use node::{
+    rules::{Facts, Family, Renderer, UdpFronts, stale},
+    services::Services,
+};
 
 use super::{
     super::{command::Netns, conntrack::Conntrack, usage::Loads},
@@ -49,9 +51,9 @@ impl FamilyRules {
     pub(super) async fn sync(
         &mut self,
         facts: &Facts<IpAddr>,
-        objects: &[Object],
+        services: &Services,
     ) -> Result<(), String> {
-        let program = self.renderer.render(facts, objects);
+        let program = self.renderer.render(facts, services);
         if self.rules.is_none() {
             let opened = Rules::open(self.netns.clone(), self.family).await;
             self.rules = Some(opened.map_err(|e| chain(&e))?);
@@ -82,6 +84,14 @@ impl FamilyRules {
     /// Whether the rules were programmed once.
     pub(super) fn is_programmed(&self) -> bool {
         self.udp.is_some()
+    }
+
+    /// Does a short part of the next [`check`](Self::check). Returns whether there was one left.
+    pub(super) async fn read_ahead(&mut self) -> Result<bool, String> {
+        match &mut self.rules {
+            Some(rules) => rules.read_ahead().await.map_err(|e| chain(&e)),
+            None => Ok(false),
+        }
     }
 
     /// Repairs rules that another program has changed. Returns a sentence for each repair.

@@ -19,15 +19,8 @@ use std::{
     time::Duration,
 };
 
-use k8s_openapi::{
-    Metadata,
-    api::{
-        core::v1::{Node, Service},
-        discovery::v1::EndpointSlice,
-    },
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
-};
-use model::{Cidr, Object, Revision, Timestamp};
+use k8s_openapi::api::core::v1::Node;
+use model::{Cidr, Objects, Revision, Timestamp};
 use node::{
     balancer::{health_checks, held, own_address},
     dns::{Resolvers, Zone},
@@ -35,8 +28,8 @@ use node::{
     paths::{self, Path, Summary, Tunnel},
     routes::{Peers, ipv6_routes, plan, refusal_of_strangers},
     rules::{Facts, Family, HostPort, LocalPod, zone},
+    services::{ServiceObjects, Services},
 };
-use serde::de::DeserializeOwned;
 use tokio::{
     sync::{Notify, watch},
     task::JoinHandle,
@@ -95,8 +88,8 @@ pub struct Config {
 pub struct ProxyInput {
     /// The generation of these objects.
     pub generation: Revision,
-    /// The objects, in any order.
-    pub objects: Vec<Object>,
+    /// The objects.
+    pub objects: Objects,
     /// The ports of this node's pods on the node itself.
     pub host_ports: Vec<HostPort>,
     /// The pods of this node, and the policies that isolate them; `None` without policies.
@@ -203,6 +196,8 @@ struct Loop {
     ipv4: FamilyRules,
     ipv6: FamilyRules,
     dns: Option<Dns>,
+    /// The Services of the last input, and their names.
+    services: Services,
     zone: Arc<Zone>,
     peers: Option<Peers>,
     /// The protection of the packets to each other node.
@@ -234,6 +229,7 @@ impl Loop {
             .map(|family| FamilyRules::new(config.netns.clone(), family, config.loads.clone()));
         let (netns, pods) = (config.netns.clone(), config.network.ipv6);
         let encryption = Encryption::new(netns, config.encryption.clone(), pods);
+        let zone = Arc::new(Zone::new(&config.domain, [], []));
         Self {
             config,
             wanted,
@@ -244,7 +240,8 @@ impl Loop {
             ipv4,
             ipv6,
             dns: None,
-            zone: Arc::default(),
+            services: Services::default(),
+            zone,
             peers: None,
             protections: BTreeMap::new(),
             encryption,
@@ -316,14 +313,16 @@ impl Loop {
     async fn program(&mut self) {
         let Some(desired) = self.wanted.borrow_and_update().clone() else { return };
         let mut report = self.report_anew();
-        let (services, slices) = (views::<Service>(&desired), views::<EndpointSlice>(&desired));
+        let nodes = || desired.objects.views::<Node>();
+        let before = self.services.clone();
+        self.services.follow(&desired.objects);
         let Facts { node, pod_cidr, cluster_cidr, .. } = self.config.facts.clone();
-        let plan = plan(views::<Node>(&desired), &node, pod_cidr, cluster_cidr);
+        let plan = plan(nodes(), &node, pod_cidr, cluster_cidr);
         report.problems.extend(plan.problems);
         let must_encrypt = self.config.encryption.is_required;
         self.protections = protections(&plan.peers, &plan.keyrings, must_encrypt);
         let facts = Facts {
-            zone: zone(views::<Node>(&desired), &node),
+            zone: zone(nodes(), &node),
             host_ports: desired.host_ports.clone(),
             isolation: desired.isolation.clone(),
             tunnel: (self.tunnel() != Tunnel::Never)
@@ -331,24 +330,24 @@ impl Loop {
             encrypted: closed_ranges(&self.protections, must_encrypt, pod_cidr, cluster_cidr),
             ..self.config.facts.clone()
         };
-        let mut failures = self.put_rules(facts, &desired.objects).await;
+        let mut failures = self.put_rules(facts).await;
         (self.peers, self.answering) = (Some(plan.peers), plan.answering);
         self.ipv6_nodes = plan.ipv6;
-        let nodes = views::<Node>(&desired);
-        self.address = own_address(nodes.clone(), &node);
+        self.address = own_address(nodes(), &node);
         failures.extend(self.put_routes(&mut report).await.err());
+        let services = || self.services.balanced().filter_map(ServiceObjects::service);
+        let slices = || self.services.balanced().flat_map(ServiceObjects::slices);
+        let checks = health_checks(services(), slices(), &node);
         // The addresses of the pool are of IPv4, and so are those that announce them.
         self.held = match self.address {
-            Some(IpAddr::V4(by)) => Some(HeldAddresses {
-                addresses: held(services.clone(), slices.clone(), nodes, &node),
-                by,
-            }),
+            Some(IpAddr::V4(by)) => {
+                Some(HeldAddresses { addresses: held(services(), slices(), nodes(), &node), by })
+            }
             _ => None,
         };
         failures.extend(self.hold(&mut report).await.err());
-        let checks = health_checks(services.clone(), slices.clone(), &node);
         report.problems.extend(self.health.serve(&self.config.netns, checks).await);
-        self.zone = Arc::new(Zone::new(&self.config.domain, services, slices));
+        Arc::make_mut(&mut self.zone).follow(&before, &self.services);
         failures.extend(self.put_names().await.err());
         report.problems.extend(self.ipv4.problem().map(str::to_owned));
         if failures.is_empty() {
@@ -360,12 +359,12 @@ impl Loop {
     }
 
     /// Programs the rules of both families. Returns the reasons why a part of them is not there.
-    async fn put_rules(&mut self, facts: Facts, objects: &[Object]) -> Vec<String> {
+    async fn put_rules(&mut self, facts: Facts) -> Vec<String> {
         let ipv6 = match self.config.network.ipv6 {
-            Some(pods) => self.ipv6.sync(&facts.clone().in_ipv6(pods), objects).await,
+            Some(pods) => self.ipv6.sync(&facts.clone().in_ipv6(pods), &self.services).await,
             None => self.ipv6.remove_leftovers().await,
         };
-        let ipv4 = self.ipv4.sync(&facts.into(), objects).await;
+        let ipv4 = self.ipv4.sync(&facts.into(), &self.services).await;
         [ipv4, ipv6].into_iter().filter_map(Result::err).collect()
     }
 
@@ -518,25 +517,22 @@ impl Loop {
         self.config.resolvers.or_of_node(&text.unwrap_or_default(), own)
     }
 
-    /// Checks the settings and rules on the host, and repairs them.
+    /// Checks the settings and rules on the host, and repairs them. That takes up to a fifth of a
+    /// second, so new inputs are programmed between the steps.
     async fn check(&mut self) {
-        let mut report = self.report_anew();
+        let (mut changes, mut problems, mut repaired) = (vec![], vec![], vec![]);
         match network::ensure_host(&self.config.netns, &self.config.network).await {
-            Ok(checked) => {
-                report.changes.extend(checked.changed);
-                report.problems.extend(checked.problems);
-            }
-            Err(cause) => report.problems.push(chain(&cause)),
+            Ok(checked) => (changes, problems) = (checked.changed, checked.problems),
+            Err(cause) => problems.push(chain(&cause)),
         }
-        for rules in [&mut self.ipv4, &mut self.ipv6] {
-            match rules.check().await {
-                Ok(repaired) => {
-                    report.changes.extend(repaired.iter().cloned());
-                    report.repaired.extend(repaired);
-                }
-                Err(cause) => report.problems.push(cause),
+        for family in Family::ALL {
+            match self.check_rules(family).await {
+                Ok(done) => repaired.extend(done),
+                Err(cause) => problems.push(cause),
             }
         }
+        changes.extend(repaired.iter().cloned());
+        let mut report = Report { changes, problems, repaired, ..self.report_anew() };
         match conntrack::limit_if_full(&self.config.netns).await {
             Ok(limit) => report.reach.connections_max = limit,
             Err(cause) => report.problems.push(chain(&cause)),
@@ -554,6 +550,22 @@ impl Loop {
         report.problems.extend(self.ipv4.problem().map(str::to_owned));
         self.pace.checked(self.now());
         self.say(report);
+    }
+
+    /// Repairs the rules of one family. Returns a sentence for each repair.
+    async fn check_rules(&mut self, family: Family) -> Result<Vec<String>, String> {
+        loop {
+            if self.wanted.has_changed().unwrap_or(false) {
+                self.pace.wanted();
+            }
+            if self.pace.due(self.now()) == Some(Work::Program) {
+                self.program().await;
+            }
+            let rules = if family == Family::Ipv4 { &mut self.ipv4 } else { &mut self.ipv6 };
+            if !rules.read_ahead().await? {
+                return rules.check().await;
+            }
+        }
     }
 
     /// Reads how many connections the policies of the node refused.
@@ -590,14 +602,6 @@ impl Loop {
             differs
         });
     }
-}
-
-/// The objects of one kind, decoded.
-fn views<T>(desired: &ProxyInput) -> impl Iterator<Item = &T> + Clone
-where
-    T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
-{
-    desired.objects.iter().filter_map(Object::view::<T>)
 }
 
 /// An error with its causes, in one line.

@@ -53,6 +53,11 @@ impl Rules {
         Ok(())
     }
 
+    /// Does a short part of the next [`check`](Self::check). Returns whether there was one left.
+    pub async fn read_ahead(&mut self) -> Result<bool, Error> {
+        Ok(self.iptables.read_ahead().await?)
+    }
+
     /// Repairs rules that another program has changed. Returns a sentence for each repair.
     pub async fn check(&mut self) -> Result<Vec<String>, Error> {
         let mut done = self.iptables.check().await?;

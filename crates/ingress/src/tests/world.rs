@@ -9,7 +9,7 @@ use hyper::{
     client::conn::http1,
 };
 use hyper_util::rt::TokioIo;
-use model::{Key, Object};
+use model::{Object, Objects};
 use node::ingress::Routes;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ impl World {
     /// Replaces the objects of the cluster, from which the proxy takes its routes.
     pub(super) fn desire(&self, objects: impl IntoIterator<Item = Value>) {
         let objects = objects.into_iter().map(|value| Object::from_value(&value).unwrap());
-        let objects: BTreeMap<Key, Object> = objects.map(|o| (o.key().clone(), o)).collect();
+        let objects: Objects = objects.collect();
         self.ingress.set_routes(Routes::of(&objects));
     }
 

@@ -10,7 +10,7 @@ use k8s_openapi::{
     Resource,
     api::core::v1::{Namespace, Secret, Service},
 };
-use model::{Key, Object, Selector};
+use model::{Key, Object, Objects, Selector};
 
 use super::{
     GATEWAY_GROUP, Gateway, GatewayClass, Listener, ParentReference, Reference, ReferenceGrant,
@@ -90,7 +90,7 @@ pub type Attachment = (usize, Vec<String>);
 /// All Gateways for which the nodes' own proxy answers.
 #[derive(Debug)]
 pub struct Gateways<'a> {
-    objects: &'a BTreeMap<Key, Object>,
+    objects: &'a Objects,
     grants: Vec<(&'a str, &'a ReferenceGrant)>,
     /// The oldest first.
     gateways: Vec<GatewayState<'a>>,
@@ -146,18 +146,16 @@ fn is_kind<T: Resource>(reference: &Reference) -> bool {
 impl<'a> Gateways<'a> {
     /// Judges the listeners of all Gateways. If two listeners want one port for different
     /// protocols, the older Gateway gets the port.
-    pub fn of(objects: &'a BTreeMap<Key, Object>) -> Self {
-        let grants = objects.iter().filter_map(|(key, object)| {
-            Some((key.namespace.as_str(), object.view::<ReferenceGrant>()?))
-        });
+    pub fn of(objects: &'a Objects) -> Self {
+        let grants = objects.list::<ReferenceGrant>();
+        let grants = grants.map(|(object, grant)| (object.key().namespace.as_str(), grant));
         let mut all = Self { objects, grants: grants.collect(), gateways: Vec::new() };
         let class = |gateway: &Gateway| {
             let key = Key::of::<GatewayClass>("", &gateway.spec.gateway_class_name);
             objects.get(&key)?.view::<GatewayClass>()
         };
         let mut own: Vec<(&Object, &Gateway)> = objects
-            .values()
-            .filter_map(|object| Some((object, object.view::<Gateway>()?)))
+            .list::<Gateway>()
             .filter(|(_, gateway)| is_own_gateway(gateway, class(gateway)))
             .collect();
         own.sort_by_key(|(object, gateway)| {

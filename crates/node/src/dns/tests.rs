@@ -1,9 +1,11 @@
 use std::net::IpAddr;
 
 use expect_test::{Expect, expect};
+use model::{Object, Objects};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::rules::SERVICE_NAME_LABEL;
 
 fn zone() -> Zone {
     let services: Vec<Service> = [
@@ -328,6 +330,39 @@ proptest::proptest! {
         for question in [A, Srv, Ptr, Other] {
             let upper = name.to_ascii_uppercase();
             proptest::prop_assert_eq!(zone.answer(&name, question), zone.answer(&upper, question));
+        }
+    }
+}
+
+proptest::proptest! {
+    /// Services of all types and their slices come, change and go, and share addresses.
+    #[test]
+    fn a_zone_that_follows_changes_equals_a_new_one(
+        steps in proptest::collection::vec((0..2_u8, 0..3_u8, 0..7_u8, 0..3_u8), 1..32),
+    ) {
+        let (mut objects, mut services) = (Objects::default(), Services::default());
+        let mut zone = Zone::new("cluster.local", [], []);
+        for (namespace, name, step, other) in steps {
+            let (namespace, name) = (format!("n{namespace}"), format!("s{name}"));
+            let labels = json!({SERVICE_NAME_LABEL: format!("s{other}")});
+            let (meta, ip) = (json!({"namespace": namespace, "name": name, "labels": labels}), format!("10.0.0.{other}"));
+            let service = |spec| json!({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec});
+            let slice = json!({
+                "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": meta,
+                "addressType": "IPv4", "endpoints": [{"addresses": [ip]}],
+            });
+            let value = match step {
+                0 | 1 => service(json!({"clusterIP": ip})),
+                2 => service(json!({"clusterIP": "None"})),
+                3 => service(json!({"type": "ExternalName", "externalName": "a.example"})),
+                _ => slice,
+            };
+            let object = Object::from_value(&value).unwrap();
+            if matches!(step, 0 | 4) { objects.remove(object.key()) } else { objects.insert(object) }
+            let before = services.clone();
+            services.follow(&objects);
+            zone.follow(&before, &services);
+            assert_eq!(zone, Zone::new("cluster.local", objects.views(), objects.views()));
         }
     }
 }

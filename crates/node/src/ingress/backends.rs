@@ -11,27 +11,26 @@ use k8s_openapi::api::{
     networking::v1::IngressServiceBackend,
 };
 use kinds::BackendProtocol;
-use model::{Key, Object};
+use model::{Key, Object, Objects};
 
 use crate::rules::{conditions, slices_of};
 
 /// The Services that Ingresses name, with their EndpointSlices.
 pub(super) struct Backends<'a> {
-    objects: &'a BTreeMap<Key, Object>,
+    objects: &'a Objects,
     slices: BTreeMap<(&'a str, &'a str), Vec<&'a EndpointSlice>>,
 }
 
 impl<'a> Backends<'a> {
     /// `services` are the namespaces and names of the needed Services.
-    pub(super) fn of(
-        objects: &'a BTreeMap<Key, Object>,
-        services: &BTreeSet<(&str, &str)>,
-    ) -> Self {
-        let all = objects.values().filter_map(Object::view::<EndpointSlice>);
-        Self { objects, slices: slices_of(services, all) }
+    pub(super) fn of(objects: &'a Objects, services: &BTreeSet<(&str, &str)>) -> Self {
+        let mut namespaces: Vec<&str> = services.iter().map(|(namespace, _)| *namespace).collect();
+        namespaces.dedup();
+        let near = namespaces.into_iter().flat_map(|at| objects.of_kind::<EndpointSlice>(Some(at)));
+        Self { objects, slices: slices_of(services, near.filter_map(Object::view)) }
     }
 
-    pub(super) fn objects(&self) -> &'a BTreeMap<Key, Object> {
+    pub(super) fn objects(&self) -> &'a Objects {
         self.objects
     }
 

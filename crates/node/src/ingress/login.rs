@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::Login;
-use model::{Key, Object};
+use model::{Object, Objects};
 use sha1::{Digest, Sha1};
 use sha2::Sha256;
 
@@ -59,7 +59,7 @@ impl User {
 
 impl Users {
     /// The users of a Secret; none if the Secret does not exist.
-    pub(super) fn of(login: &Login, objects: &BTreeMap<Key, Object>) -> Self {
+    pub(super) fn of(login: &Login, objects: &Objects) -> Self {
         let secret = objects.get(&login.secret).and_then(Object::view::<Secret>);
         let data = secret.and_then(|secret| secret.data.as_ref());
         let texts = data.into_iter().flatten().filter_map(|(name, bytes)| {

@@ -28,7 +28,7 @@ use k8s_openapi::api::{
     networking::v1::{Ingress, IngressBackend, IngressClass, IngressRule},
 };
 use kinds::{acme_answers, is_own_ingress, tls_hosts, tls_secret};
-use model::{Key, Object};
+use model::{Key, Object, Objects};
 
 use self::{backends::Backends, gateway::Listeners, hosts::Hosts, paths::PathRule};
 
@@ -84,12 +84,12 @@ impl Routes {
     ///
     /// If two Ingresses have the same path of the same host, the older one counts, then the first
     /// by namespace and name.
-    pub fn of(objects: &BTreeMap<Key, Object>) -> Self {
-        let classes = objects.values().filter_map(Object::view::<IngressClass>);
+    pub fn of(objects: &Objects) -> Self {
+        let classes = Vec::from_iter(objects.views::<IngressClass>());
         let mut ingresses: Vec<(&Key, &Ingress)> = objects
-            .iter()
-            .filter_map(|(key, object)| Some((key, object.view::<Ingress>()?)))
-            .filter(|(_, ingress)| is_own_ingress(ingress, classes.clone()))
+            .list::<Ingress>()
+            .map(|(object, ingress)| (object.key(), ingress))
+            .filter(|(_, ingress)| is_own_ingress(ingress, classes.iter().copied()))
             .collect();
         ingresses.sort_by_key(|(key, ingress)| (born(ingress), *key));
         let services = ingresses.iter().flat_map(|(key, ingress)| {
@@ -137,13 +137,13 @@ impl Routes {
     }
 }
 
-fn answers(objects: &BTreeMap<Key, Object>) -> BTreeMap<String, String> {
+fn answers(objects: &Objects) -> BTreeMap<String, String> {
     let secret = objects.get(&acme_answers()).and_then(Object::view::<Secret>);
     let data = secret.and_then(|secret| secret.data.clone()).unwrap_or_default().into_iter();
     data.filter_map(|(token, text)| Some((token, String::from_utf8(text.0).ok()?))).collect()
 }
 
-fn certificate(secret: Option<&Key>, objects: &BTreeMap<Key, Object>) -> Option<Certificate> {
+fn certificate(secret: Option<&Key>, objects: &Objects) -> Option<Certificate> {
     match secret {
         None => Some(Certificate::Default),
         Some(secret) => Some(Certificate::Own(Arc::new(tls_secret(objects.get(secret)).ok()?))),

@@ -5,15 +5,14 @@ mod gateway;
 use std::{collections::BTreeMap, sync::Arc};
 
 use expect_test::{Expect, expect};
-use model::{Key, Object};
+use model::{Object, Objects};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{Decision, Request, Route, Routes, host_of, normal_path};
 
-fn objects(values: impl IntoIterator<Item = Value>) -> BTreeMap<Key, Object> {
-    let objects = values.into_iter().map(|value| Object::from_value(&value).unwrap());
-    objects.map(|object| (object.key().clone(), object)).collect()
+fn objects(values: impl IntoIterator<Item = Value>) -> Objects {
+    values.into_iter().map(|value| Object::from_value(&value).unwrap()).collect()
 }
 
 /// A Service whose port 80, called `http`, leads to port 8080 of these addresses.

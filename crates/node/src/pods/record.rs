@@ -7,7 +7,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{Pod as CorePod, PodStatus};
-use model::{Key, Object, Timestamp};
+use model::{Key, Object, Objects, Timestamp};
 
 use super::{Settings, retry_after};
 use crate::{
@@ -141,12 +141,7 @@ impl Pod {
 
     /// Reads the assignment again. A pod that is no longer desired keeps its last assignment, with
     /// the goal to remove the pod.
-    pub(super) fn refresh(
-        &mut self,
-        uid: &str,
-        objects: &BTreeMap<Key, Object>,
-        settings: &Settings,
-    ) {
+    pub(super) fn refresh(&mut self, uid: &str, objects: &Objects, settings: &Settings) {
         self.want_ips = self.containers_ips();
         let want = match &self.object {
             Some(object) => {
@@ -229,7 +224,7 @@ impl Pod {
         &mut self,
         uid: &str,
         found: MachinePod,
-        objects: &BTreeMap<Key, Object>,
+        objects: &Objects,
         settings: &Settings,
     ) {
         if found.unknown {

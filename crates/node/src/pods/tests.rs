@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use model::{NodeName, session::ObservedPod};
+use model::{NodeName, Object, Objects, session::ObservedPod};
 use serde_json::{Value, json};
 
 use super::*;
@@ -162,7 +162,7 @@ struct Node {
     pods: Pods,
     machine: Machine,
     effects: VecDeque<Effect>,
-    desired: Option<BTreeMap<Key, Object>>,
+    desired: Option<Objects>,
     now: Timestamp,
     reports: BTreeMap<String, ObservedPod>,
     events: Vec<String>,
@@ -208,8 +208,7 @@ impl Node {
     }
 
     fn desire(&mut self, objects: &[Value]) -> &mut Self {
-        let objects = objects.iter().map(|o| Object::from_value(o).unwrap());
-        let objects: BTreeMap<_, _> = objects.map(|o| (o.key().clone(), o)).collect();
+        let objects: Objects = objects.iter().map(|o| Object::from_value(o).unwrap()).collect();
         self.desired = Some(objects.clone());
         self.apply(Event::Desired(objects));
         self

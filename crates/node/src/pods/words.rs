@@ -8,7 +8,7 @@ use std::{
 };
 
 use model::{
-    ClockStep, Key, Object, Timestamp,
+    ClockStep, Objects, Timestamp,
     session::{ObservedEvent, ObservedPod},
 };
 
@@ -38,7 +38,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub enum Event {
     /// The complete desired state: this node's pods, and the ConfigMaps and Secrets that they use.
-    Desired(BTreeMap<Key, Object>),
+    Desired(Objects),
     /// The node's facts, DNS or range changed.
     Settings(Box<Settings>),
     /// The pods on the machine were listed.

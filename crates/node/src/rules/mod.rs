@@ -60,7 +60,7 @@ mod stale;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     mem,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
@@ -259,7 +259,7 @@ pub struct Front {
 }
 
 /// The endpoints behind each UDP front end.
-pub type UdpFronts = BTreeMap<Front, BTreeSet<SocketAddr>>;
+pub type UdpFronts = imbl::OrdMap<Front, BTreeSet<SocketAddr>>;
 
 /// The wanted rules of a node for Services.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,32 +1,28 @@
 //! Renders the programs of a node one after the other.
 //!
-//! In: the cluster's objects and the facts of the node, each time all of them. Out: the same
+//! In: the cluster's Services and the facts of the node, each time all of them. Out: the same
 //! [`Program`] as by [`build`], but only the Services that changed are rendered. The new program
 //! shares the rest with the last one in memory, so that [`diff`](super::diff) does not compare it.
 
-use std::{cmp::Ordering, collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
-use model::{Key, Object};
 use smol_str::SmolStr;
 
 use super::{
-    Facts, Front, Program, ProxyMode, Ruleset, SERVICE_NAME_LABEL, build,
+    Facts, Front, Program, ProxyMode, Ruleset, build,
     part::Part,
     shared_chains::{self, ServiceRules},
 };
-
-/// The namespace and name of a Service.
-type Name = (SmolStr, SmolStr);
+use crate::services::{ServiceObjects, Services};
 
 /// Renders programs for one family, and keeps what stays the same between them.
 #[derive(Debug, Default)]
 pub struct Renderer {
     /// The facts on which the parts of Services depend.
     facts: Option<Facts<IpAddr>>,
-    /// The objects of the last program.
-    objects: Vec<Object>,
-    services: BTreeMap<Name, Inputs>,
+    /// The Services of the last program.
+    services: Services,
     /// The number of Services at each front.
     fronts: BTreeMap<(Front, &'static str), usize>,
     /// The number of fronts with several Services.
@@ -38,10 +34,6 @@ pub struct Renderer {
     shared: Option<(Facts<IpAddr>, Ruleset)>,
 }
 
-/// The Service of one name, and its EndpointSlices.
-#[derive(Debug, Default)]
-struct Inputs(BTreeMap<Key, Object>);
-
 /// The parts of several Services without the rules in shared chains of iptables.
 #[derive(Debug)]
 struct Sum {
@@ -51,17 +43,16 @@ struct Sum {
 }
 
 impl Renderer {
-    /// The program for these objects. The time follows the number of new objects, if the order of
-    /// the others is the same as last time.
-    pub fn render(&mut self, facts: &Facts<IpAddr>, objects: &[Object]) -> Program {
+    /// The program for these Services. The time follows the number of those that have changed.
+    pub fn render(&mut self, facts: &Facts<IpAddr>, services: &Services) -> Program {
         let of_services = facts.of_services();
         if self.facts.as_ref() != Some(&of_services) {
             let sum = Some(Sum::new(&of_services));
             *self = Self { facts: Some(of_services), sum, ..Self::default() };
         }
-        let (old, new) = update(&mut self.objects, objects);
-        for (name, changes) in changes(&old, new) {
-            self.change(facts, name, changes);
+        let before = std::mem::replace(&mut self.services, services.clone());
+        for (old, new) in services.changes_since(&before) {
+            self.change(&part(facts, old), &part(facts, new));
         }
         if self.contested > 0 {
             return build(facts, self.services(), self.slices());
@@ -69,30 +60,21 @@ impl Renderer {
         let shared = self.shared_chains(facts);
         let sum = self.sum.get_or_insert_with(|| {
             let mut sum = Sum::new(facts);
-            self.services.values().for_each(|inputs| sum.add(&inputs.part(facts)));
+            services.iter().for_each(|service| sum.add(&part(facts, Some(service))));
             sum
         });
         Program::of(facts, sum.part.clone(), &shared)
     }
 
-    /// Exchanges objects of one Service, and its part.
-    fn change(&mut self, facts: &Facts<IpAddr>, name: Name, changes: Changes<'_>) {
-        let inputs = self.services.entry(name.clone()).or_default();
-        let before = inputs.part(facts);
-        changes.gone.iter().for_each(|object| drop(inputs.0.remove(object.key())));
-        let new = changes.new.into_iter();
-        inputs.0.extend(new.map(|object| (object.key().clone(), object.clone())));
-        let after = inputs.part(facts);
-        if inputs.0.is_empty() {
-            self.services.remove(&name);
-        }
+    /// Exchanges the part of one Service.
+    fn change(&mut self, before: &Part, after: &Part) {
         if before.shared != after.shared {
             self.shared = None;
         }
-        self.count(&before, &after);
+        self.count(before, after);
         if let Some(sum) = &mut self.sum {
-            sum.subtract(&before);
-            sum.add(&after);
+            sum.subtract(before);
+            sum.add(after);
         }
     }
 
@@ -131,29 +113,18 @@ impl Renderer {
     }
 
     fn services(&self) -> impl Iterator<Item = &Service> {
-        self.services.values().flat_map(Inputs::service)
+        self.services.iter().filter_map(ServiceObjects::service)
     }
 
     fn slices(&self) -> impl Iterator<Item = &EndpointSlice> {
-        self.services.values().flat_map(Inputs::slices)
+        self.services.iter().flat_map(ServiceObjects::slices)
     }
 }
 
-impl Inputs {
-    fn service(&self) -> Option<&Service> {
-        self.0.values().find_map(Object::view)
-    }
-
-    fn slices(&self) -> impl Iterator<Item = &EndpointSlice> {
-        self.0.values().filter_map(Object::view)
-    }
-
-    fn part(&self, facts: &Facts<IpAddr>) -> Part {
-        match self.service() {
-            Some(service) => Part::of(facts, [service], self.slices()),
-            None => Part::default(),
-        }
-    }
+/// The part of one Service; slices alone have none.
+fn part(facts: &Facts<IpAddr>, objects: Option<&ServiceObjects>) -> Part {
+    let part = objects.and_then(|all| Some(Part::of(facts, [all.service()?], all.slices())));
+    part.unwrap_or_default()
 }
 
 impl Sum {
@@ -183,61 +154,4 @@ impl Sum {
         }
         self.part.table.subtract(&part.table, |name| self.uses.contains_key(name));
     }
-}
-
-/// The objects of one Service that are not among the new ones, and those that were not among the
-/// old ones.
-#[derive(Default)]
-struct Changes<'a> {
-    gone: Vec<&'a Object>,
-    new: Vec<&'a Object>,
-}
-
-/// Makes a list equal to another one. Returns the old and the new objects between the beginning and
-/// the end that both have: the others are not even cloned, which would touch the memory of each.
-fn update<'a>(list: &mut Vec<Object>, new: &'a [Object]) -> (Vec<Object>, &'a [Object]) {
-    let is_same = |(a, b): &(&Object, &Object)| a.is_same(b);
-    let head = list.iter().zip(new).take_while(is_same).count();
-    let tail = list[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_same).count();
-    let (old, new) = (head..list.len() - tail, &new[head..new.len() - tail]);
-    (list.splice(old, new.iter().cloned()).collect(), new)
-}
-
-/// The differences of two lists by Service. In order of keys, the lists are compared object by
-/// object; in any other order, the differences also have objects that both lists have.
-fn changes<'a>(mut old: &'a [Object], mut new: &'a [Object]) -> BTreeMap<Name, Changes<'a>> {
-    let mut all: BTreeMap<Name, Changes<'a>> = BTreeMap::new();
-    loop {
-        let order = match (old.first(), new.first()) {
-            (None, None) => return all,
-            (Some(a), Some(b)) if a.is_same(b) => {
-                (old, new) = (&old[1..], &new[1..]);
-                continue;
-            }
-            (Some(a), Some(b)) => a.key().cmp(b.key()),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-        };
-        if let Some((first, rest)) = old.split_first().filter(|_| order.is_le()) {
-            old = rest;
-            name_of(first).into_iter().for_each(|n| all.entry(n).or_default().gone.push(first));
-        }
-        if let Some((first, rest)) = new.split_first().filter(|_| order.is_ge()) {
-            new = rest;
-            name_of(first).into_iter().for_each(|n| all.entry(n).or_default().new.push(first));
-        }
-    }
-}
-
-/// The Service that an object is or belongs to.
-fn name_of(object: &Object) -> Option<Name> {
-    let key = object.key();
-    if key.is::<Service>() {
-        return Some((key.namespace.clone(), key.name.clone()));
-    }
-    if !key.is::<EndpointSlice>() {
-        return None;
-    }
-    let service = object.meta().labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
-    Some((key.namespace.clone(), service.into()))
 }

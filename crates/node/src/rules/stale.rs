@@ -1,6 +1,11 @@
 //! The connection-tracking entries that no longer match the rules.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+use imbl::ordmap::DiffItem;
 
 use super::{Front, UdpFronts};
 
@@ -21,15 +26,16 @@ pub struct StaleFlow {
 /// would break those that are closing.
 pub fn stale(old: &UdpFronts, new: &UdpFronts) -> Vec<StaleFlow> {
     let mut flows = vec![];
-    for (front, before) in old {
-        let after = new.get(front);
-        let gone = before.iter().filter(|at| !after.is_some_and(|now| now.contains(at)));
-        flows.extend(gone.map(|at| StaleFlow { front: *front, endpoint: Some(*at) }));
-    }
-    for (front, after) in new {
-        let was_empty = old.get(front).is_none_or(|before| before.is_empty());
-        if was_empty && !after.is_empty() {
-            flows.push(StaleFlow { front: *front, endpoint: None });
+    let none = BTreeSet::new();
+    for change in old.diff(new) {
+        let (front, before, after) = match change {
+            DiffItem::Add(front, after) => (*front, &none, after),
+            DiffItem::Update { old: (front, before), new: (_, after) } => (*front, before, after),
+            DiffItem::Remove(front, before) => (*front, before, &none),
+        };
+        flows.extend(before.difference(after).map(|at| StaleFlow { front, endpoint: Some(*at) }));
+        if before.is_empty() && !after.is_empty() {
+            flows.push(StaleFlow { front, endpoint: None });
         }
     }
     flows.sort();

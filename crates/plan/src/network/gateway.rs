@@ -4,14 +4,14 @@
 //! Which routes are attached to which Gateways depends on all of these objects, so they are planned
 //! together, under the name of the class.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Namespace, Node, Secret, Service};
 use kinds::gateway::{
     GATEWAY_CONTROLLER, Gateway, GatewayClass, Gateways, GrpcRoute, HttpRoute, ReferenceGrant,
     Route, gateway_secrets, is_own_gateway_class,
 };
-use model::{GroupKind, Key, Object, Timestamp};
+use model::{GroupKind, Key, Object, Objects, Timestamp};
 use serde_json::{Value, json};
 use state::{Change, View};
 
@@ -77,10 +77,10 @@ fn objects_of<T: k8s_openapi::Resource>(view: &View) -> Vec<&Object> {
 
 /// All objects that decide which routes are attached to which Gateways: the Gateways with the
 /// objects that they name, their routes, and the Services.
-pub(crate) fn surroundings(view: &View) -> BTreeMap<Key, Object> {
+pub(crate) fn surroundings(view: &View) -> Objects {
     let gateways = objects_of::<Gateway>(view);
     if gateways.is_empty() {
-        return BTreeMap::new();
+        return Objects::default();
     }
     let secrets = gateways.iter().filter_map(|object| object.view::<Gateway>());
     let secrets: BTreeSet<Key> = secrets.flat_map(gateway_secrets).collect();
@@ -94,7 +94,7 @@ pub(crate) fn surroundings(view: &View) -> BTreeMap<Key, Object> {
         objects_of::<Service>(view),
     ];
     let all = gateways.into_iter().chain(more.into_iter().flatten()).chain(secrets);
-    all.map(|object| (object.key().clone(), object.clone())).collect()
+    all.cloned().collect()
 }
 
 fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
@@ -124,14 +124,10 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
 }
 
 /// The status of each Gateway of the cluster's own class and of each route.
-fn statuses<'a>(
-    view: &View,
-    objects: &'a BTreeMap<Key, Object>,
-    now: Timestamp,
-) -> Vec<(&'a Object, Value)> {
+fn statuses<'a>(view: &View, objects: &'a Objects, now: Timestamp) -> Vec<(&'a Object, Value)> {
     let gateways = Gateways::of(objects);
     let routes: Vec<(&Object, Route)> =
-        objects.values().filter_map(|object| Some((object, Route::of(object)?))).collect();
+        objects.iter().filter_map(|object| Some((object, Route::of(object)?))).collect();
     let addresses: BTreeSet<String> =
         view.list::<Node>(None).filter_map(|(_, node)| address(node)).collect();
     let of_gateways = gateways.iter().map(|state| {

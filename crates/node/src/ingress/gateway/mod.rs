@@ -10,8 +10,8 @@ mod rule;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use kinds::gateway::{Gateways, Route as ApiRoute};
-use model::{Key, Object};
+use kinds::gateway::{Gateways, GrpcRoute, HttpRoute, Route as ApiRoute};
+use model::{Key, Objects};
 
 use self::{request_match::RequestMatch, rule::Rule};
 use super::{Certificate, Decision, Request, backends::Backends, hosts::precision};
@@ -52,7 +52,7 @@ impl Match<'_> {
 }
 
 impl Listeners {
-    pub(super) fn of(objects: &BTreeMap<Key, Object>) -> Self {
+    pub(super) fn of(objects: &Objects) -> Self {
         let gateways = Gateways::of(objects);
         let mut all = Self::default();
         for state in gateways.iter() {
@@ -71,7 +71,8 @@ impl Listeners {
         if all.ports.is_empty() {
             return all;
         }
-        let mut routes: Vec<ApiRoute> = objects.values().filter_map(ApiRoute::of).collect();
+        let routes = objects.of_kind::<HttpRoute>(None).chain(objects.of_kind::<GrpcRoute>(None));
+        let mut routes: Vec<ApiRoute> = routes.filter_map(ApiRoute::of).collect();
         routes.sort_by(|a, b| (a.created, &a.key).cmp(&(b.created, &b.key)));
         let services = routes.iter().flat_map(|route| rule::services(route, &gateways));
         let services: Vec<Key> = services.collect();

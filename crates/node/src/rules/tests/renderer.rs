@@ -1,9 +1,7 @@
 //! Programs that follow each other. Must not happen: a program depends on the ones before it.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::{Metadata, apimachinery::pkg::apis::meta::v1::ObjectMeta};
-use model::{Key, Object};
+use model::{Key, Object, Objects};
 use proptest::{
     collection::vec,
     prelude::{ProptestConfig, any},
@@ -16,25 +14,22 @@ use super::{
     service, slice, web,
 };
 
-type Objects = BTreeMap<Key, Object>;
+use crate::services::Services;
 
 fn put<T: Metadata<Ty = ObjectMeta> + serde::Serialize>(objects: &mut Objects, typed: &T) {
-    let object = Object::of(typed).unwrap();
-    objects.insert(object.key().clone(), object);
+    objects.insert(Object::of(typed).unwrap());
 }
 
 fn is_rendered(renderer: &mut Renderer, facts: &Facts<IpAddr>, objects: &Objects) -> Program {
-    let objects: Vec<Object> = objects.values().cloned().collect();
-    let services = objects.iter().filter_map(Object::view::<Service>);
-    let expected = build(facts, services, objects.iter().filter_map(Object::view::<EndpointSlice>));
-    let program = renderer.render(facts, &objects);
+    let expected = build(facts, objects.views::<Service>(), objects.views::<EndpointSlice>());
+    let program = renderer.render(facts, &Services::of(objects));
     assert!(program == expected, "{}", diff(&expected.rules, &program.rules));
     program
 }
 
 #[test]
 fn only_what_changed_is_new_in_memory() {
-    let mut objects = Objects::new();
+    let mut objects = Objects::default();
     put(&mut objects, &web());
     put(&mut objects, &slice("web", "http", 8080, &["10.244.2.7@n2"]));
     let other = json!({"clusterIP": "10.96.0.21", "ports": [{"port": 80}]});
@@ -58,7 +53,7 @@ proptest! {
         steps in vec((0..4_u8, 0..7_u8, vec((0..4_u8, any::<bool>()), 0..3), any::<bool>()), 1..24),
     ) {
         for mode in [ProxyMode::Iptables, ProxyMode::Nftables] {
-            let (mut objects, mut renderer) = (Objects::new(), Renderer::default());
+            let (mut objects, mut renderer) = (Objects::default(), Renderer::default());
             for (name, shape, endpoints, has_policies) in &steps {
                 let text = format!("s{name}");
                 let mut spec = json!({"clusterIP": format!("10.96.0.{name}"), "ports": [{"port": 80}]});
@@ -80,14 +75,13 @@ proptest! {
                 put(&mut objects, &service(&text, spec));
                 put(&mut objects, &slice(&text, "", 8080, &endpoints));
                 if *shape == 6 {
-                    objects.retain(|key, _| key.name != text || !key.is::<Service>());
+                    objects.remove(&Key::of::<Service>("shop", &text));
                 }
                 let isolation = has_policies.then(Vec::new);
                 let facts = Facts { mode, isolation, ..facts() };
                 is_rendered(&mut renderer, &facts, &objects);
             }
-            objects.clear();
-            let program = is_rendered(&mut renderer, &facts(), &objects);
+            let program = is_rendered(&mut renderer, &facts(), &Objects::default());
             prop_assert_eq!(program.udp.len(), 0);
             prop_assert!(program.rules.rule_count() > 0);
         }

@@ -61,7 +61,7 @@ pub(super) fn own_objects(view: &View, node: &NodeName) -> BTreeMap<Key, Object>
     let is_edge = view.get::<Node>("", node.as_str()).is_some_and(answers_for_ingresses);
     if is_edge {
         for_ingresses(view).into_iter().for_each(&mut add);
-        surroundings(view).values().for_each(&mut add);
+        surroundings(view).iter().for_each(&mut add);
     }
     // Agents do not run the pods that only show parts of mainstay.
     for object in view.pods_on(node).filter(|object| !state::is_part_pod(object)) {
