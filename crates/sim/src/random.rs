@@ -113,7 +113,7 @@ impl Failure {
     /// The fewest commands that were found to break a guarantee, as a script. The search ends when
     /// `may_go_on` is no longer true.
     pub fn shortened(&self, may_go_on: impl Fn() -> bool) -> String {
-        shorten(&self.script, self.planted, may_go_on)
+        shorten((&self.script, &self.what), self.planted, may_go_on)
     }
 }
 

@@ -5,18 +5,31 @@ use super::{defect::Defect, script::play};
 /// Most runs of a script for one failure.
 const RUNS_MAX: usize = 400;
 
-/// Leaves out lines of a script as long as it still breaks a guarantee: first many at once, then
+/// The number of words by which failures are told apart.
+const WORDS_MAX: usize = 12;
+
+/// Leaves out lines of a script as long as it still fails as `what` says: first many at once, then
 /// fewer, at last each by itself. Ends earlier when `may_go_on` says so.
 pub(super) fn shorten(
-    script: &str,
+    (script, what): (&str, &str),
     planted: Option<Defect>,
     may_go_on: impl Fn() -> bool,
 ) -> String {
     let fails = |lines: &[&str]| {
         let ended = play(&lines.join("\n"), planted);
-        ended.err().filter(|stop| stop.is_failure).map(|stop| stop.line)
+        ended
+            .err()
+            .filter(|stop| stop.is_failure && is_alike(&stop.what, what))
+            .map(|stop| stop.line)
     };
     shortest(script.lines().collect(), fails, may_go_on).join("\n") + "\n"
+}
+
+/// Whether two failures begin with the same words, but for those with numbers. A script that lacks
+/// much fails in other ways: without nodes, nothing becomes healthy.
+fn is_alike(one: &str, other: &str) -> bool {
+    let words = |text| str::split(text, ' ').filter(|word| !word.contains(char::is_numeric));
+    words(one).take(WORDS_MAX).eq(words(other).take(WORDS_MAX))
 }
 
 /// `fails` gives the number of the line at which a script fails, from 1.
@@ -55,6 +68,13 @@ fn shortest<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failures_differ_by_their_words_and_not_by_times_or_numbers() {
+        let what = "t=10m30s n3 has something of pod-7, nobody's";
+        assert!(is_alike(what, "t=2.5s n0 has something of pod-1, nobody's"));
+        assert!(!is_alike(what, "t=10m30s in peace, and not healthy"));
+    }
 
     #[test]
     fn the_lines_that_a_failure_needs_are_left() {
