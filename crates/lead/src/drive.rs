@@ -81,7 +81,8 @@ impl Driver {
     }
 
     /// The plans that are due, each with commands; none while the controllers rest. [`entries`] of
-    /// them must be proposed before the next call, and [`ended`](Self::ended) called.
+    /// them must be proposed before the next call, and [`ended`](Self::ended) or
+    /// [`failed`](Self::failed) called.
     pub fn next(
         &mut self,
         view: &View,
@@ -100,6 +101,7 @@ impl Driver {
         let DriverConfig { timing, pool, root_ca } = &*self.config;
         let inputs = Inputs {
             now: clocks.now,
+            leads_since: clocks.time_at(self.start),
             steps: self.clock.steps(),
             last_heard: &last_heard,
             unheard: &unheard,
@@ -171,6 +173,11 @@ impl Driver {
         let refused: Vec<PlanRefusal<'_>> = refused.collect();
         refused.iter().for_each(|refused| self.put_off(refused.proposal, now));
         refused
+    }
+
+    /// Notes that the log did not take the plans' commands.
+    pub fn failed(&mut self, planned: &[Proposal], now: Timestamp) {
+        planned.iter().for_each(|proposal| self.put_off(proposal, now));
     }
 
     /// Notes that a plan was not carried out: its object is planned again some seconds later, or

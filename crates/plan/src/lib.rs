@@ -46,7 +46,9 @@ pub use workloads::autoscaler;
 pub struct Inputs<'a> {
     /// The leader's clock.
     pub now: Timestamp,
-    /// How that clock was set while this server led.
+    /// The time at which this server became the leader, as its clock counts now.
+    pub leads_since: Timestamp,
+    /// How that clock was set since this server started.
     pub steps: &'a ClockSteps,
     /// The time at which the leader last heard each node's agent, by the leader's clock. Leases are
     /// kept out of the log, so that an idle cluster writes nothing; a new leader begins with the
@@ -69,11 +71,19 @@ pub struct Inputs<'a> {
     pub pool: &'a Pool,
 }
 
+/// Seconds by which a stored time may be ahead of the leader's clock and still be believed.
+const AHEAD_SECONDS_MAX: i64 = 60;
+
 impl Inputs<'_> {
-    /// The time at which so many seconds have passed since a stored time. For limits whose end does
-    /// harm: a clock that is set brings it no nearer.
+    /// The time at which so many seconds have passed since a time that a leader has stored. For
+    /// limits whose end does harm: a clock that is set brings it no nearer.
+    ///
+    /// A time in the future is from an earlier leader with a wrong clock, maybe by years. The
+    /// seconds count from this leader's start then, which was surely later.
     fn after(&self, since: Timestamp, seconds: i64) -> Timestamp {
-        self.steps.corrected(since, self.now).plus_seconds(seconds)
+        let since = self.steps.corrected(since, self.now);
+        let is_future = since > self.now.plus_seconds(AHEAD_SECONDS_MAX);
+        if is_future { self.leads_since } else { since }.plus_seconds(seconds)
     }
 }
 

@@ -134,7 +134,7 @@ async fn lead(
             Err(ProposeError::NotLeader { .. }) => return,
             Err(error) => {
                 tracing::warn!(event = "propose failed", %error);
-                planned.iter().for_each(|proposal| driver.put_off(proposal, clock::now()));
+                driver.failed(&planned, clock::now());
             }
         }
     }

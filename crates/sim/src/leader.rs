@@ -253,14 +253,13 @@ impl World {
             self.fail(format!("planning does not come to rest: {who:?}"));
             return;
         }
-        let mut outcomes = Vec::new();
-        for entry in lead::entries(&planned) {
-            match self.propose(entry) {
-                Ok(some) => outcomes.extend(some),
-                Err(NotLeader) => return,
-            }
-        }
+        let entries = lead::entries(&planned).into_iter();
+        let outcomes: Result<Vec<_>, _> = entries.map(|entry| self.propose(entry)).collect();
         let Some(leading) = &mut self.leading else { return };
+        let Ok(outcomes) = outcomes.map(|all| all.concat()) else {
+            leading.driver.failed(&planned, clocks.now);
+            return self.drive_by(now + ROUND);
+        };
         let refused = leading.driver.ended(&planned, &outcomes, clocks.now);
         let text = |refused: &PlanRefusal<'_>| {
             let PlanRefusal { proposal, refusal, .. } = refused;

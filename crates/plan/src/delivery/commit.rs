@@ -187,7 +187,8 @@ fn judge(
         false => None,
     };
     let failed = health.waiting.iter().any(|w| w.failed);
-    let away_until = |since| inputs.after(since, AWAY_SECONDS);
+    // Not `after`: the time of a pod is from the clock of its node.
+    let away_until = |since| inputs.steps.corrected(since, inputs.now).plus_seconds(AWAY_SECONDS);
     let away: Vec<Timestamp> =
         health.waiting.iter().filter_map(|w| w.away_since).map(away_until).collect();
     let broke = ran && away.iter().any(|at| *at <= inputs.now);

@@ -17,6 +17,7 @@ fn a_round_costs_what_changed() {
         now: Timestamp(now),
         last_heard: &last_heard,
         unheard: &unheard,
+        leads_since: Timestamp(0),
         steps: model::ClockSteps::NONE,
         timing: &timing,
         root_ca: "",
