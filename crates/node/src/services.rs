@@ -1,7 +1,7 @@
 //! The Services of the cluster, each with its EndpointSlices.
 //!
-//! In: the objects of a node, again after each change. Out: the Services that differ from an earlier
-//! time, so that rules and names are made again for these alone.
+//! In: the objects of a node, again after each change. Out: the Services that differ from an
+//! earlier time, so that rules and names are made again for these alone.
 
 use std::sync::Arc;
 

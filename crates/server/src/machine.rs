@@ -11,7 +11,7 @@ use raft::Machine;
 use state::{Entry, LOG_VERSION, Outcome, Refusal, SnapshotObject, State, Unreadable, View};
 use tokio::sync::watch;
 
-/// Most threads that decode the objects of a snapshot: more would wait for the one that fills State.
+/// Most threads that decode the objects of a snapshot: more would wait for their caller.
 const DECODERS_MAX: usize = 3;
 
 /// The number of objects that such a thread hands over at a time.
