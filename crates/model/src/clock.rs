@@ -13,6 +13,13 @@ const STEPS_MAX: usize = 16;
 /// Seconds by which the clocks of two machines may differ (docs/machines.md).
 const SKEW_SECONDS_MAX: i64 = 60;
 
+impl Timestamp {
+    /// Whether this time is later than `now` by more than the clocks of two machines may differ.
+    pub fn is_future(self, now: Self) -> bool {
+        self > now.plus_seconds(SKEW_SECONDS_MAX)
+    }
+}
+
 /// The time on both clocks of a machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clocks {
@@ -74,8 +81,7 @@ impl ClockSteps {
     /// unless that is still to come: what is measured from it may end late, but never early.
     pub fn corrected(&self, mut at: Timestamp, now: Timestamp) -> Timestamp {
         for step in &self.0 {
-            let is_future = at > now.plus_seconds(SKEW_SECONDS_MAX);
-            if at <= step.from && (step.to > step.from || is_future) {
+            if at <= step.from && (step.to > step.from || at.is_future(now)) {
                 step.shift(&mut at);
             }
         }

@@ -71,19 +71,19 @@ pub struct Inputs<'a> {
     pub pool: &'a Pool,
 }
 
-/// Seconds by which a stored time may be ahead of the leader's clock and still be believed.
-const AHEAD_SECONDS_MAX: i64 = 60;
-
 impl Inputs<'_> {
-    /// The time at which so many seconds have passed since a time that a leader has stored. For
-    /// limits whose end does harm: a clock that is set brings it no nearer.
-    ///
-    /// A time in the future is from an earlier leader with a wrong clock, maybe by years. The
-    /// seconds count from this leader's start then, which was surely later.
+    /// The time at which so many seconds have passed since a stored time. For limits whose end does
+    /// harm: a clock that is set brings it no nearer.
     fn after(&self, since: Timestamp, seconds: i64) -> Timestamp {
+        self.steps.corrected(since, self.now).plus_seconds(seconds)
+    }
+
+    /// As [`after`](Self::after), for a time that only leaders store. One in the future is from an
+    /// earlier leader with a wrong clock, maybe by years. The seconds then count from this leader's
+    /// start, which was surely later.
+    fn after_leader(&self, since: Timestamp, seconds: i64) -> Timestamp {
         let since = self.steps.corrected(since, self.now);
-        let is_future = since > self.now.plus_seconds(AHEAD_SECONDS_MAX);
-        if is_future { self.leads_since } else { since }.plus_seconds(seconds)
+        if since.is_future(self.now) { self.leads_since } else { since }.plus_seconds(seconds)
     }
 }
 

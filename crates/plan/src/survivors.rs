@@ -311,7 +311,7 @@ pub(super) fn waits_until(node: &Object) -> Option<Timestamp> {
 /// The end of a wait of [`Patience`] on the leader's clock, which somebody may have set since.
 pub(super) fn corrected(until: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
     let longest = pods::FENCED_SECONDS.max(inputs.timing.node_return_seconds);
-    inputs.after(until.plus_seconds(-longest), longest)
+    inputs.after_leader(until.plus_seconds(-longest), longest)
 }
 
 fn time_in(node: &Object, annotation: &str) -> Option<Timestamp> {

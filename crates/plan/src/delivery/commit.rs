@@ -173,7 +173,7 @@ fn judge(
 ) -> Option<Timestamp> {
     let seconds = status.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds);
     let since = status.timings.admitted_at.map_or(head.at, Timestamp);
-    let deadline = inputs.after(since, seconds);
+    let deadline = inputs.after_leader(since, seconds);
     let mut health = health_summary(view, &name.source);
     if status.timings.failed_at.is_none() {
         commit_timings::note(view, name, &mut status.timings, inputs.now);
@@ -187,8 +187,7 @@ fn judge(
         false => None,
     };
     let failed = health.waiting.iter().any(|w| w.failed);
-    // Not `after`: the time of a pod is from the clock of its node.
-    let away_until = |since| inputs.steps.corrected(since, inputs.now).plus_seconds(AWAY_SECONDS);
+    let away_until = |since| inputs.after(since, AWAY_SECONDS);
     let away: Vec<Timestamp> =
         health.waiting.iter().filter_map(|w| w.away_since).map(away_until).collect();
     let broke = ran && away.iter().any(|at| *at <= inputs.now);

@@ -83,7 +83,7 @@ fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Outlo
     let scheduled = pods::condition(pod, "PodScheduled").filter(|c| c.status == "True");
     let since = scheduled.and_then(|c| c.last_transition_time.as_ref()).map(Timestamp::from);
     let since = since.filter(|_| BLOCKED.contains(&reason.as_str()));
-    match since.map(|since| inputs.after(since, BLOCKED_SECONDS)) {
+    match since.map(|since| inputs.after_leader(since, BLOCKED_SECONDS)) {
         Some(until) if until <= inputs.now => {
             hopeless(format!("given up after {BLOCKED_SECONDS} seconds"))
         }

@@ -148,7 +148,7 @@ pub(super) fn settle(rollout: &mut Rollout<'_>, progress: Progress) -> Option<Ti
 
 /// The time at which a condition is too old if no progress updates it.
 fn expiry(condition: &DeploymentCondition, seconds: i64, inputs: &Inputs<'_>) -> Option<Timestamp> {
-    Some(inputs.after(Timestamp::from(condition.last_update_time.as_ref()?), seconds))
+    Some(inputs.after_leader(Timestamp::from(condition.last_update_time.as_ref()?), seconds))
 }
 
 /// The status with the counts of the ReplicaSets, and whether enough pods are available.

@@ -267,7 +267,7 @@ impl Sync<'_> {
         }
         let since = self.status.start_time.as_ref().map(Timestamp::from)?;
         let seconds = self.spec.active_deadline_seconds.filter(|_| !self.is_suspended())?;
-        let deadline = self.inputs.after(since, seconds);
+        let deadline = self.inputs.after_leader(since, seconds);
         if deadline <= self.inputs.now {
             let text = "Job was active longer than specified deadline";
             return Some(End::failed("DeadlineExceeded", text));
