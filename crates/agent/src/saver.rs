@@ -15,8 +15,7 @@ use super::cache::{Cache, DesiredState};
 /// The time for which changes are collected.
 const SAVE_AFTER: Duration = Duration::from_millis(200);
 
-/// The time for each object of the file for which changes of Services are collected, if that is
-/// longer: about twenty times what writing the object takes.
+/// With a large file, changes of Services are collected for this time per object.
 const SAVE_AFTER_PER_OBJECT: Duration = Duration::from_micros(50);
 
 /// The changes that are not on the disk yet.

@@ -15,7 +15,10 @@ use k8s_openapi::api::{
 };
 use model::{NodeName, fnv1a};
 
-use super::rules::{balancer_ips, conditions, slices_of};
+use super::{
+    rules::{balancer_ips, conditions, slices_of},
+    services::name_of,
+};
 
 /// The answer to external load balancers: the number of a Service's pods on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,11 +60,6 @@ fn pods<'a>(
     pods
 }
 
-fn key(service: &Service) -> Option<(&str, &str)> {
-    let meta = &service.metadata;
-    Some((meta.namespace.as_deref()?, meta.name.as_deref()?))
-}
-
 /// The health checks of the Services that have one, by port.
 pub fn health_checks<'a>(
     services: impl IntoIterator<Item = &'a Service>,
@@ -70,7 +68,7 @@ pub fn health_checks<'a>(
 ) -> BTreeMap<u16, HealthCheck> {
     let port = |service: &'a Service| {
         let port = service.spec.as_ref()?.health_check_node_port?;
-        Some((u16::try_from(port).ok().filter(|port| *port != 0)?, key(service)?))
+        Some((u16::try_from(port).ok().filter(|port| *port != 0)?, name_of(service)?))
     };
     let ports: Vec<_> = services.into_iter().filter_map(port).collect();
     let pods = pods(slices, &ports.iter().map(|(_, service)| *service).collect());
@@ -100,7 +98,7 @@ pub fn held<'a>(
     let mut holders: BTreeMap<Ipv4Addr, (&str, &str)> = BTreeMap::new();
     let mut local = BTreeSet::new();
     for service in services {
-        let (Some(spec), Some(key)) = (&service.spec, key(service)) else { continue };
+        let (Some(spec), Some(key)) = (&service.spec, name_of(service)) else { continue };
         if spec.type_.as_deref() != Some("LoadBalancer") || spec.load_balancer_class.is_some() {
             continue;
         }

@@ -20,7 +20,7 @@ use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use super::{
     rules::{conditions, service_of},
-    services::{ServiceObjects, Services},
+    services::{ServiceObjects, Services, name_of},
 };
 
 mod cache;
@@ -414,11 +414,6 @@ fn records(name: &str, data: impl IntoIterator<Item = Data>) -> Answer {
         return Answer::NoData;
     }
     Answer::Records { answers, additionals: vec![] }
-}
-
-/// The namespace and the name of a Service.
-fn name_of(service: &Service) -> Option<(&str, &str)> {
-    service.metadata.namespace.as_deref().zip(service.metadata.name.as_deref())
 }
 
 /// The DNS entry of a Service; `None` for a Service without a name in the DNS.

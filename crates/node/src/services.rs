@@ -103,6 +103,11 @@ impl ServiceObjects {
     }
 }
 
+/// The namespace and the name of a Service.
+pub(crate) fn name_of(service: &Service) -> Option<(&str, &str)> {
+    service.metadata.namespace.as_deref().zip(service.metadata.name.as_deref())
+}
+
 /// The key of the Service that an object is or belongs to.
 fn service_key(object: &Object) -> Option<Key> {
     if object.key().is::<Service>() {

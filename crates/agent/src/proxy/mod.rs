@@ -82,13 +82,12 @@ pub struct Config {
     pub names: Arc<dns::Context>,
 }
 
-/// The cluster's network objects: all Services, EndpointSlices and Nodes. Objects of other kinds
-/// are ignored.
+/// What the proxy programs.
 #[derive(Clone, Debug, Default)]
 pub struct ProxyInput {
     /// The generation of these objects.
     pub generation: Revision,
-    /// The objects.
+    /// The objects of the node. Services, EndpointSlices and Nodes count; others are ignored.
     pub objects: Objects,
     /// The ports of this node's pods on the node itself.
     pub host_ports: Vec<HostPort>,
