@@ -678,7 +678,9 @@ impl Runtime for Machine {
     }
 
     async fn remove_sandbox(&self, id: &str) -> Result<(), Error> {
-        let ip = self.look(id).await?.as_ref().and_then(bridged);
+        // A sandbox that never ran has no cable; one for its address would be another pod's.
+        let has_run = |seen: &ContainerInspectResponse| state(seen) != State::Created;
+        let ip = self.look(id).await?.filter(has_run).as_ref().and_then(bridged);
         self.remove(id).await?;
         match ip {
             Some(ip) => cable::disconnect(&Netns::own(), ip).await,

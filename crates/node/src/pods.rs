@@ -299,15 +299,19 @@ impl Pods {
             let key = || found.key.clone().unwrap_or_else(unnamed);
             self.pods.entry(uid.clone()).or_insert_with(|| Pod::new(key(), now));
         }
+        let mut unread = vec![];
         for (uid, pod) in &mut self.pods {
             let found = listing.remove(uid).unwrap_or_default();
             if pod.busy || pod.touched > sequence {
                 // The pod was read or changed after this list was started.
                 pod.again |= pod.busy;
+                unread.extend(pod.found.unknown.then(|| uid.clone()));
                 continue;
             }
             pod.see(uid, found, &self.objects, &self.settings);
         }
+        // When that reading failed, the pod would stand still until the next list.
+        unread.iter().for_each(|uid| self.on_changed(uid, &mut out));
         // Forgets images that no pod uses, since they may have been removed meanwhile. A failed
         // pull that a pod waits for keeps its back-off.
         let wants = self.pods.values().filter_map(|p| p.want.as_ref());

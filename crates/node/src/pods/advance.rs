@@ -243,6 +243,9 @@ impl Pods {
                     self.stop(uid, want, &name, id, grace, now, out);
                     self.tell(uid, false, "Killing", why, now, out);
                 }
+                Step::StartSandbox { id } if self.shares_address(uid) => {
+                    return self.perform(uid, want, Step::RemoveSandbox { id }, now, out);
+                }
                 step => {
                     self.perform(uid, want, step, now, out);
                     return;
@@ -379,6 +382,14 @@ impl Pods {
         seen.sandbox.as_mut()?.state = State::Running(now);
         let next = next_step(want, &seen, now);
         matches!(next, Step::CreateContainer { .. }).then_some(next)
+    }
+
+    /// Whether another pod has the address of this pod's sandbox. The engine may finish a sandbox
+    /// for an agent that has ended, after the next agent has listed the machine.
+    fn shares_address(&self, uid: &str) -> bool {
+        let address = self.pods.get(uid).and_then(|pod| pod.found.claimed);
+        let mut others = self.pods.iter().filter(|(other, _)| *other != uid);
+        address.is_some() && others.any(|(_, p)| p.claim == address || p.found.claimed == address)
     }
 
     /// The next address that no sandbox has and that is not reserved for a new one.

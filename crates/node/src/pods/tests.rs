@@ -417,6 +417,38 @@ fn a_daemon_that_hangs_is_unknown_not_dead() {
 }
 
 #[test]
+fn a_pod_whose_step_met_a_short_hang_goes_on_at_once() {
+    let mut node = Node::new();
+    node.rest().desire(&[pod("web", "u1")]);
+    node.machine.hangs = true;
+    while node.pods.connected() {
+        let effect = node.effects.pop_front().unwrap();
+        node.perform(effect).into_iter().for_each(|event| node.apply(event));
+    }
+    node.machine.hangs = false;
+    assert_eq!(node.rest().machine.running(), ["web-c-0", "web-d-0"]);
+}
+
+#[test]
+fn a_sandbox_that_is_finished_for_an_earlier_agent_takes_no_address_twice() {
+    let mut earlier = Node::new();
+    earlier.rest().desire(&[pod("late", "u2")]);
+    while earlier.machine.deeds.last().is_none_or(|deed| deed != "sandbox late") {
+        let effect = earlier.effects.pop_front().unwrap();
+        earlier.perform(effect).into_iter().for_each(|event| earlier.apply(event));
+    }
+    let mut node = Node::new();
+    node.desire(&[pod("web", "u1")]).rest();
+    node.machine.pods.extend(earlier.machine.pods);
+    let addresses = |node: &Node| ["u1", "u2"].map(|uid| node.machine.pods[uid].claimed);
+    let [first, second] = addresses(&node);
+    assert_eq!(first, second);
+    node.desire(&[pod("web", "u1"), pod("late", "u2")]).rest();
+    assert_eq!(node.machine.running(), ["web-c-0", "web-d-0", "late-c-0", "late-d-0"]);
+    assert!(matches!(addresses(&node), [a, b] if a == first && b != first && b.is_some()));
+}
+
+#[test]
 fn a_pod_with_a_stuck_container_keeps_its_status_and_holds_up_nobody() {
     let mut node = Node::new();
     node.desire(&[pod("stuck", "u1")]).rest();
