@@ -1,6 +1,6 @@
 //! APIServices: API groups that other servers answer.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{
     APIService, APIServiceSpec, APIServiceStatus,
@@ -52,10 +52,13 @@ const GROUP_PRIORITY: i32 = 15_000;
 const VERSION_PRIORITIES: (i32, i32) = (15, 30);
 
 /// All groups and versions that are served without a definition.
-pub fn group_versions() -> BTreeSet<(&'static str, &'static str)> {
-    let stored = registry::registry().iter().flat_map(|info| info.group_versions());
-    let stored = stored.map(|(group, version, _)| (group.as_str(), version.as_str()));
-    stored.chain(ANSWERED).collect()
+pub fn group_versions() -> &'static BTreeSet<(&'static str, &'static str)> {
+    static ALL: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
+        let stored = registry::registry().iter().flat_map(|info| info.group_versions());
+        let stored = stored.map(|(group, version, _)| (group.as_str(), version.as_str()));
+        stored.chain(ANSWERED).collect()
+    });
+    &ALL
 }
 
 /// The priorities that place a group in discovery, and a version in its group.

@@ -1,7 +1,7 @@
 //! An APIService for each served group and version, which aggregators and older clients read. The
 //! servers themselves serve all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use k8s_openapi::{
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
@@ -25,7 +25,7 @@ pub(crate) const CONTROLLER: Controller =
     Controller { name: "apiservice-registration-controller", affected, all, plan };
 
 /// A group and a version.
-type GroupVersion = (String, String);
+type GroupVersion<'a> = (&'a str, &'a str);
 
 /// The registration of a group and version.
 struct Registration {
@@ -35,33 +35,32 @@ struct Registration {
     priorities: (i32, i32),
 }
 
-fn key((group, version): &GroupVersion) -> Key {
+fn key((group, version): GroupVersion<'_>) -> Key {
     Key::of::<APIService>("", &format!("{version}.{group}"))
 }
 
 /// The groups and versions that definitions of custom kinds add.
-fn custom(view: &View) -> BTreeSet<GroupVersion> {
+fn custom(view: &View) -> impl Iterator<Item = GroupVersion<'_>> {
     let all = view.kinds().custom().flat_map(|info| info.group_versions());
-    all.map(|(group, version, _)| (group.to_string(), version.to_string())).collect()
+    all.map(|(group, version, _)| (group.as_str(), version.as_str()))
 }
 
-/// All served groups and versions.
-fn served(view: &View) -> BTreeMap<GroupVersion, Registration> {
-    let of_users = |group_version| {
-        (group_version, Registration { managed: "true", priorities: CUSTOM_PRIORITY })
+/// The group and version of an APIService's name with their registration, if they are served.
+fn served<'a>(view: &View, name: &'a str) -> Option<(GroupVersion<'a>, Registration)> {
+    let (version, group) = name.split_once('.')?;
+    let registration = if kinds::group_versions().contains(&(group, version)) {
+        Registration { managed: "onstart", priorities: kinds::group_priority(group, version) }
+    } else {
+        custom(view).find(|served| *served == (group, version))?;
+        Registration { managed: "true", priorities: CUSTOM_PRIORITY }
     };
-    let mut all: BTreeMap<_, _> = custom(view).into_iter().map(of_users).collect();
-    all.extend(kinds::group_versions().into_iter().map(|(group, version)| {
-        let priorities = kinds::group_priority(group, version);
-        let group_version = (group.to_owned(), version.to_owned());
-        (group_version, Registration { managed: "onstart", priorities })
-    }));
-    all
+    Some(((group, version), registration))
 }
 
 fn all(view: &View) -> BTreeSet<Key> {
     let stored = view.of_kind(&GroupKind::of::<APIService>(), None).map(|o| o.key().clone());
-    stored.chain(served(view).keys().map(key)).collect()
+    let built_in = kinds::group_versions().iter().copied().map(key);
+    stored.chain(built_in).chain(custom(view).map(key)).collect()
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
@@ -74,18 +73,17 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 
 fn plan(view: &View, at: &Key, inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
-    let served = served(view);
-    let wanted = served.iter().find(|(group_version, _)| key(group_version) == *at);
+    let wanted = served(view, &at.name);
     let live = view.object(at).and_then(|o| Some((o, o.view::<APIService>()?)));
     let Some((group_version, Registration { managed, priorities })) = wanted else {
         let ours = live.filter(|(o, service)| !o.is_terminating() && is_local(service));
         ours.into_iter().for_each(|(object, _)| batch.delete(object));
         return batch.into_plan(None);
     };
-    let spec = spec(group_version, *priorities);
+    let spec = spec(group_version, priorities);
     let Some((object, found)) = live else {
         let name = at.name.to_string();
-        let labels = [(AUTOMANAGED.to_owned(), (*managed).to_owned())].into();
+        let labels = [(AUTOMANAGED.to_owned(), managed.to_owned())].into();
         let metadata =
             ObjectMeta { name: Some(name), labels: Some(labels), ..ObjectMeta::default() };
         batch.create(&APIService { metadata, spec: Some(spec), status: None });
@@ -100,10 +98,10 @@ fn plan(view: &View, at: &Key, inputs: &Inputs<'_>) -> Plan {
     batch.into_plan(None)
 }
 
-fn spec((group, version): &GroupVersion, (of_group, of_version): (i32, i32)) -> APIServiceSpec {
+fn spec((group, version): GroupVersion<'_>, (of_group, of_version): (i32, i32)) -> APIServiceSpec {
     APIServiceSpec {
-        group: Some(group.clone()).filter(|group| !group.is_empty()),
-        version: Some(version.clone()),
+        group: Some(group.to_owned()).filter(|group| !group.is_empty()),
+        version: Some(version.to_owned()),
         group_priority_minimum: of_group,
         version_priority: of_version,
         ..APIServiceSpec::default()
