@@ -1,5 +1,5 @@
 //! The cost of an idle server: resident memory, processor time and written bytes in ten seconds.
-//! (Agents are measured with real pods in the tests.) Run with `cargo bench -- idle`.
+//! Run with `cargo bench -- idle`.
 
 use std::time::Duration;
 

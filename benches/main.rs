@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a measurement prints")]
 
 mod admission;
+mod agent;
 #[path = "../tests/cluster/client.rs"]
 mod client;
 mod common;
@@ -45,8 +46,9 @@ static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
 type Run = fn() -> Result<()>;
 
 /// The measurements by name.
-const ALL: [(&str, Run); 24] = [
+const ALL: [(&str, Run); 25] = [
     ("admission", admission::run),
+    ("agent", agent::run),
     ("bump", folders::bumped),
     ("dns", dns::run),
     ("etcd", etcd::run),

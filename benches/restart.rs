@@ -44,7 +44,10 @@ pub(crate) fn run() -> Result<()> {
             theirs.push(common::ms(begun.elapsed()));
             tokio::time::sleep(REST).await;
             let (ours, theirs) = (server.memory_mib("VmRSS"), etcd.memory_mib(0));
-            eprintln!("memory: {ours:.0} MiB, etcd {theirs:.0} MiB");
+            let program = server.memory_mib("RssFile");
+            eprintln!(
+                "memory: {ours:.0} MiB, {program:.0} of them the program; etcd {theirs:.0} MiB"
+            );
         }
         common::compare(("until the server has its objects", &ours), ("etcd", &theirs), 0.5);
         Ok(())
