@@ -15,7 +15,7 @@ const PURE: [&str; 12] = [
 ];
 
 /// Outside crates that only carry values, and never touch files, clocks or sockets.
-const VALUES: [&str; 24] = [
+const VALUES: [&str; 25] = [
     "base64",
     "bcrypt",
     "flate2",
@@ -26,6 +26,7 @@ const VALUES: [&str; 24] = [
     "json-patch",
     "k8s-openapi",
     "md-5",
+    "memchr",
     "regex",
     "schemars",
     "serde",

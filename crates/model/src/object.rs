@@ -26,16 +26,8 @@ use super::{GroupKind, Key, ReadError, Revision, read, read_slice};
 pub struct Object(Arc<Inner>);
 
 struct Inner {
-    key: Key,
-    api_version: SmolStr,
     /// Shared by all copies, even if their decoded views differ.
-    bytes: Arc<[u8]>,
-    /// `None` for an object that was never stored.
-    stored: Option<Arc<Essentials>>,
-    revision: Revision,
-    is_terminating: bool,
-    is_annotated: bool,
-    is_owned: bool,
+    body: Arc<Body>,
     /// Empty when the typed view has the metadata too, and in a lean object until the first use.
     meta: OnceLock<Box<ObjectMeta>>,
     /// `None` inside: the bytes cannot be decoded as the type of the first call.
@@ -60,39 +52,51 @@ impl Controller {
     }
 }
 
-/// Values of a stored object that are needed all the time: they are kept when the decoded view is
+/// The JSON, and the values that are needed all the time: they are kept when the decoded view is
 /// dropped.
-struct Essentials {
-    uid: Box<str>,
+struct Body {
+    key: Key,
+    /// The JSON. Behind it stand the values of spans that it has only with escapes.
+    text: Box<str>,
+    json: Span,
+    api_version: Span,
+    /// Empty for an object that was never stored.
+    uid: Span,
+    revision: Revision,
+    is_terminating: bool,
+    is_annotated: bool,
+    is_owned: bool,
     controller: Option<Box<Controller>>,
     /// See [`Object::gist`].
     gist: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
-impl Essentials {
-    fn of(meta: &ObjectMeta) -> Option<Arc<Self>> {
-        let uid = meta.uid.as_deref().filter(|uid| !uid.is_empty())?;
-        let mut owners = meta.owner_references.iter().flatten();
-        let controller = owners.find(|owner| owner.controller == Some(true));
-        let controller = controller.map(|owner| Box::new(Controller::of(owner)));
-        Some(Arc::new(Self { uid: uid.into(), controller, gist: OnceLock::new() }))
+/// A part of [`Body::text`], in place of a copy: a server has hundreds of thousands of objects.
+#[derive(Clone, Copy)]
+struct Span {
+    start: u32,
+    end: u32,
+}
+
+impl Span {
+    fn new(start: usize, part: &str) -> Result<Self, ObjectError> {
+        let number = |at: usize| u32::try_from(at).map_err(|_| ObjectError::TooLarge);
+        Ok(Self { start: number(start)?, end: number(start + part.len())? })
+    }
+
+    /// A place of `part` in `text`, to which it is added when there is none.
+    fn place(text: &mut String, part: &str) -> Result<Self, ObjectError> {
+        let start = memchr::memmem::find(text.as_bytes(), part.as_bytes()).unwrap_or_else(|| {
+            text.push_str(part);
+            text.len() - part.len()
+        });
+        Self::new(start, part)
     }
 }
 
 impl Inner {
-    fn lean_copy(&self) -> Self {
-        Self {
-            key: self.key.clone(),
-            api_version: self.api_version.clone(),
-            bytes: Arc::clone(&self.bytes),
-            stored: self.stored.clone(),
-            revision: self.revision,
-            is_terminating: self.is_terminating,
-            is_annotated: self.is_annotated,
-            is_owned: self.is_owned,
-            meta: OnceLock::new(),
-            typed: OnceLock::new(),
-        }
+    fn lean(body: Arc<Body>) -> Self {
+        Self { body, meta: OnceLock::new(), typed: OnceLock::new() }
     }
 }
 
@@ -119,6 +123,9 @@ pub enum ObjectError {
     /// A field of the object's identity is missing.
     #[error("{0} is required")]
     Missing(&'static str),
+    /// The JSON has more bytes than any limit of the API or of a commit lets through.
+    #[error("an object must be smaller than 4 GiB")]
+    TooLarge,
 }
 
 /// The fields that every object has.
@@ -138,7 +145,7 @@ impl Object {
 
     /// Makes an object from a JSON value.
     pub fn from_value(value: &Value) -> Result<Self, ObjectError> {
-        Self::with_head(read(value)?, serde_json::to_vec(value)?.into())
+        Self::with_head(read(value)?, serde_json::to_string(value)?)
     }
 
     /// Makes an object from the [`bytes`](Self::bytes) of an earlier one. Only the metadata are
@@ -146,10 +153,10 @@ impl Object {
     pub fn from_canonical(json: &str) -> Result<Self, ObjectError> {
         // `read` takes some times that the decoder of text refuses.
         let head = serde_json::from_str(json).or_else(|_| read_slice(json.as_bytes()))?;
-        Self::with_head(head, json.as_bytes().into())
+        Self::with_head(head, json.to_owned())
     }
 
-    fn with_head(head: Head, bytes: Arc<[u8]>) -> Result<Self, ObjectError> {
+    fn with_head(head: Head, mut text: String) -> Result<Self, ObjectError> {
         let api_version = head.api_version.ok_or(ObjectError::Missing("apiVersion"))?;
         let kind = head.kind.ok_or(ObjectError::Missing("kind"))?;
         let meta = head.metadata.ok_or(ObjectError::Missing("metadata"))?;
@@ -157,18 +164,40 @@ impl Object {
         let namespace = meta.namespace.as_deref().unwrap_or_default();
         let key = Key::new(GroupKind::from_api_version(&api_version, &kind), namespace, name);
         let revision = meta.resource_version.as_deref().and_then(|text| text.parse().ok());
-        Ok(Self(Arc::new(Inner {
+        let uid = meta.uid.as_deref().unwrap_or_default();
+        let mut owners = meta.owner_references.iter().flatten();
+        let controller = owners.find(|owner| owner.controller == Some(true) && !uid.is_empty());
+        let body = Body {
             key,
-            api_version,
-            bytes,
-            stored: Essentials::of(&meta),
+            json: Span::new(0, &text)?,
+            api_version: Span::place(&mut text, &api_version)?,
+            uid: Span::place(&mut text, uid)?,
+            text: text.into(),
             revision: Revision(revision.unwrap_or_default()),
             is_terminating: meta.deletion_timestamp.is_some(),
             is_annotated: meta.annotations.as_ref().is_some_and(|all| !all.is_empty()),
             is_owned: meta.owner_references.as_ref().is_some_and(|all| !all.is_empty()),
-            meta: OnceLock::from(Box::new(meta)),
-            typed: OnceLock::new(),
-        })))
+            controller: controller.map(|owner| Box::new(Controller::of(owner))),
+            gist: OnceLock::new(),
+        };
+        let meta = OnceLock::from(Box::new(meta));
+        Ok(Self(Arc::new(Inner { meta, ..Inner::lean(Arc::new(body)) })))
+    }
+
+    fn body(&self) -> &Body {
+        &self.0.body
+    }
+
+    fn text(&self, span: Span) -> &str {
+        &self.body().text[span.start as usize..span.end as usize]
+    }
+
+    fn json(&self) -> &str {
+        self.text(self.body().json)
+    }
+
+    fn is_stored(&self) -> bool {
+        !self.uid().is_empty()
     }
 
     /// The object without its decoded view, which the next reader decodes again. This is a copy
@@ -177,7 +206,7 @@ impl Object {
     pub fn lean(mut self) -> Self {
         match Arc::get_mut(&mut self.0) {
             Some(inner) => (inner.meta, inner.typed) = (OnceLock::new(), OnceLock::new()),
-            None => self = Self(Arc::new(self.0.lean_copy())),
+            None => self = Self(Arc::new(Inner::lean(self.0.body.clone()))),
         }
         self
     }
@@ -224,12 +253,12 @@ impl Object {
 
     /// Kind, namespace and name.
     pub fn key(&self) -> &Key {
-        &self.0.key
+        &self.body().key
     }
 
     /// `apps/v1`
     pub fn api_version(&self) -> &str {
-        &self.0.api_version
+        self.text(self.body().api_version)
     }
 
     /// The metadata.
@@ -241,28 +270,28 @@ impl Object {
     }
 
     fn decoded_meta(&self) -> ObjectMeta {
-        let head: Option<Head> = read_slice(&self.0.bytes).ok();
+        let head: Option<Head> = read_slice(self.bytes()).ok();
         head.and_then(|head| head.metadata).unwrap_or_default()
     }
 
     /// The uid; empty when the object was never stored.
     pub fn uid(&self) -> &str {
-        self.0.stored.as_ref().map_or("", |stored| &stored.uid)
+        self.text(self.body().uid)
     }
 
     /// The revision at which this version was stored; zero when the object was never stored.
     pub fn revision(&self) -> Revision {
-        self.0.revision
+        self.body().revision
     }
 
     /// Whether the object has annotations.
     pub fn is_annotated(&self) -> bool {
-        self.0.is_annotated
+        self.body().is_annotated
     }
 
     /// The value of one annotation.
     pub fn annotation(&self, name: &str) -> Option<&str> {
-        if !self.0.is_annotated {
+        if !self.body().is_annotated {
             return None;
         }
         self.meta().annotations.as_ref()?.get(name).map(String::as_str)
@@ -270,7 +299,7 @@ impl Object {
 
     /// All owners of the object, including those that do not control it.
     pub fn owners(&self) -> &[OwnerReference] {
-        if !self.0.is_owned {
+        if !self.body().is_owned {
             return &[];
         }
         self.meta().owner_references.as_deref().unwrap_or_default()
@@ -278,12 +307,12 @@ impl Object {
 
     /// The owner that controls this object; `None` for an object that was never stored.
     pub fn controller(&self) -> Option<&Controller> {
-        self.0.stored.as_ref()?.controller.as_deref()
+        self.body().controller.as_deref()
     }
 
     /// The uid of the owner that controls this object.
     pub fn controller_uid(&self) -> Option<&str> {
-        if self.0.stored.is_some() {
+        if self.is_stored() {
             return self.controller().map(|controller| controller.uid.as_str());
         }
         self.owners().iter().find(|o| o.controller == Some(true)).map(|o| o.uid.as_str())
@@ -291,17 +320,17 @@ impl Object {
 
     /// Whether the object is being deleted, and waits for its grace period or its finalizers.
     pub fn is_terminating(&self) -> bool {
-        self.0.is_terminating
+        self.body().is_terminating
     }
 
     /// Canonical JSON.
     pub fn bytes(&self) -> &[u8] {
-        &self.0.bytes
+        self.json().as_bytes()
     }
 
     /// The object as a JSON value, decoded again at each call.
     pub fn value(&self) -> Value {
-        serde_json::from_slice(&self.0.bytes).unwrap_or_default()
+        serde_json::from_str(self.json()).unwrap_or_default()
     }
 
     /// The typed view, which is decoded at the first call and then kept. `None` when the object has
@@ -328,10 +357,10 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned,
     {
-        if !self.0.key.is::<T>() {
+        if !self.body().key.is::<T>() {
             return None;
         }
-        read_slice(&self.0.bytes).ok()
+        read_slice(self.bytes()).ok()
     }
 
     /// A small value that `make` computes from a stored object. It is computed once and kept even
@@ -339,7 +368,8 @@ impl Object {
     /// again. `None` for an object that was never stored, and for any other type than that of the
     /// first call.
     pub fn gist<T: Send + Sync + 'static>(&self, make: impl FnOnce(&Self) -> T) -> Option<&T> {
-        let gist: &dyn Any = &**self.0.stored.as_ref()?.gist.get_or_init(|| Box::new(make(self)));
+        let gist = self.is_stored().then_some(&self.body().gist)?;
+        let gist: &dyn Any = &**gist.get_or_init(|| Box::new(make(self)));
         gist.downcast_ref()
     }
 
@@ -349,10 +379,10 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
-        if !self.0.key.is::<T>() {
+        if !self.body().key.is::<T>() {
             return None;
         }
-        let decode = || value.map_or_else(|| read_slice::<T>(&self.0.bytes), read);
+        let decode = || value.map_or_else(|| read_slice::<T>(self.bytes()), read);
         let boxed = || decode().ok().map(|typed| Box::new(typed) as Box<dyn TypedView>);
         let typed: &dyn Any = self.0.typed.get_or_init(boxed).as_deref()?;
         typed.downcast_ref()
@@ -361,7 +391,7 @@ impl Object {
 
 impl PartialEq for Object {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0.bytes == other.0.bytes
+        Arc::ptr_eq(&self.0.body, &other.0.body) || self.json() == other.json()
     }
 }
 
@@ -369,14 +399,14 @@ impl Eq for Object {}
 
 impl fmt::Debug for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&String::from_utf8_lossy(&self.0.bytes))
+        f.write_str(self.json())
     }
 }
 
 impl Serialize for Object {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let raw: &serde_json::value::RawValue =
-            serde_json::from_slice(&self.0.bytes).map_err(serde::ser::Error::custom)?;
+            serde_json::from_str(self.json()).map_err(serde::ser::Error::custom)?;
         raw.serialize(serializer)
     }
 }
@@ -428,6 +458,16 @@ mod tests {
         assert_eq!(holds(&lean), (false, false), "nothing of that had to be kept");
         assert_eq!((label(&lean), word(&lean)["word"].as_str()), ("web".into(), "first"));
         assert_eq!(lean, map());
+    }
+
+    #[test]
+    fn values_that_the_json_has_only_with_escapes_are_kept_beside_it() {
+        let meta = json!({"name": "wëb", "uid": "ü\n1"});
+        let value = json!({"apiVersion": "a\"b/v1", "kind": "Thing", "metadata": meta});
+        let object = Object::from_value(&value).unwrap().lean();
+        assert_eq!((object.api_version(), object.uid()), ("a\"b/v1", "ü\n1"));
+        assert_eq!(object.bytes(), value.to_string().as_bytes());
+        assert_eq!(serde_json::to_value(&object).unwrap(), value);
     }
 
     #[test]
