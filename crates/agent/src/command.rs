@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use nix::mount::{MsFlags, mount};
 use tokio::{io::AsyncWriteExt, process::Command, sync::oneshot, time::timeout};
 
 /// Most bytes of a tool's error output that an error carries.
@@ -125,6 +126,27 @@ fn check(program: &str, output: Output) -> Result<String, CommandError> {
         status: output.status.to_string(),
         stderr: stderr.trim().chars().take(STDERR_BYTES_MAX).collect(),
     })
+}
+
+/// As [`blocking`], for work on the namespace's devices in `/sys`, which shows those of the
+/// namespace in which it was mounted.
+pub(super) async fn in_sys(
+    netns: &Netns,
+    deadline: Duration,
+    work: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> io::Result<()> {
+    let is_own = netns.path().is_none();
+    let mounted = move || {
+        if !is_own {
+            // Only this thread sees the new mount.
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)?;
+            let none = None::<&str>;
+            mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)?;
+            mount(Some("sysfs"), "/sys", Some("sysfs"), MsFlags::empty(), none)?;
+        }
+        work()
+    };
+    blocking(netns, "sysfs", deadline, mounted).await.map_err(io::Error::other)?
 }
 
 /// Runs blocking work on a thread of its own in the namespace, so that `/proc/sys/net` and child

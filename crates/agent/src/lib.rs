@@ -43,6 +43,7 @@ pub mod servers;
 pub mod session;
 mod size_limit;
 mod static_pods;
+mod steering;
 pub mod streams;
 pub mod summary;
 pub mod survey;

@@ -18,8 +18,9 @@ use node::{paths::TUNNEL_PORT, routes::Peers};
 use serde::Deserialize;
 
 use super::{
-    command::{CommandError, Netns, blocking, run},
+    command::{CommandError, Netns, blocking, in_sys, run},
     routes::tunnel_hop,
+    steering,
 };
 
 /// The name of the device.
@@ -135,6 +136,10 @@ impl Tunnel {
             self.make(netns, &below.ifname).await?;
             synced.made = true;
             synced.changes.push(format!("made the tunnel {DEVICE} on {}", below.ifname));
+            if let Err(error) = in_sys(netns, DEADLINE, || steering::turn_on(DEVICE)).await {
+                let text = "one processor takes all packets that another node sends through it";
+                synced.changes.push(format!("{text}: {error}"));
+            }
         }
         if !below.has_ipv4() {
             self.add_address(netns, &below.ifname).await?;

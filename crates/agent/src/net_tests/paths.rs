@@ -232,6 +232,9 @@ async fn pods_reach_other_nodes_on_any_network() {
     let silent = vec![IpAddr::from([192, 168, 7, 2])];
     reaches(&proxies[0], Reach { silent, ..direct }).await;
     drop(proxies);
+    let mask = "/sys/class/net/podvx0/queues/rx-0/rps_cpus";
+    let mask = fabric.run("sw", &format!("ip netns exec {} cat {mask}", fabric.name("n1")));
+    assert!(!mask.trim().trim_matches(['0', ',']).is_empty(), "processors share the packets");
     let netns = Netns::at(fabric.path("n1"));
     proxy::remove_all(&netns).await.unwrap();
     let name = fabric.name("n1");
