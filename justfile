@@ -8,7 +8,7 @@ default:
 gate:
   .ci/run
 
-# One step: prepare fmt lint doc test generated package quickstart examples.
+# One step: prepare fmt lint doc test simulation generated package quickstart examples.
 step name:
   tests/run {{name}}
 
@@ -23,7 +23,7 @@ check:
 
 # Write expectations, schemas and the generated pages of the manual anew.
 update:
-  UPDATE_EXPECT=1 cargo test
+  UPDATE_EXPECT=1 cargo test --workspace
 
 # A cluster in one process, in the foreground.
 dev dir="target/dev":

@@ -10,12 +10,12 @@ use super::{agent_metrics, part_logs};
 use crate::{
     agent::{
         claim_folders::FolderSpace,
-        facts::MachineFacts,
         rates::Counts,
         traffic::{Counters, Traffic},
         usage::{Look, RootDisk, Running, Usage, Vitals},
     },
     api,
+    node::MachineFacts,
     report::{
         Sample,
         kubelet::{CADVISOR, KUBELET, PROBES, RESOURCE},

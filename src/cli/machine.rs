@@ -13,8 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Error;
 use crate::{
-    agent::facts::MachineFacts,
+    agent,
     model::{NodeName, Timestamp},
+    node::MachineFacts,
     node::NodeFacts,
     plan::cluster::server_node::ServerMachine,
     trust::write_private,
@@ -67,7 +68,7 @@ pub(super) async fn shuts_down() -> bool {
 
 /// The facts of the machine of a server, which others reach at this address.
 pub(super) fn facts(at: SocketAddr) -> anyhow::Result<MachineFacts> {
-    Ok(MachineFacts::find(node_name()?, at.ip(), "", Path::new("/"), at.port()))
+    Ok(agent::facts::find(node_name()?, at.ip(), "", Path::new("/"), at.port()))
 }
 
 /// The machine as a node of the cluster.

@@ -12,12 +12,12 @@ use super::{
 };
 use crate::{
     agent::{
-        facts::MachineFacts,
         rates::{Counts, Rates},
         summary::summary,
         usage::{Look, RootDisk},
     },
     api,
+    node::MachineFacts,
     report::Sample,
 };
 

@@ -22,8 +22,8 @@ pub(super) struct Verb {
     #[arg(long, default_value_t = 1)]
     seeds: u64,
     /// Virtual minutes of commits and faults for each seed
-    #[arg(long, default_value_t = 10)]
-    minutes: u64,
+    #[arg(long, default_value_t = 10.0)]
+    minutes: f64,
     /// Hours for which seeds run, on all processors; each failure is printed as a short script, and
     /// at the end what the clusters went through
     #[arg(long, conflicts_with = "seeds")]
@@ -31,11 +31,14 @@ pub(super) struct Verb {
 }
 
 pub(super) fn run(verb: &Verb) -> Result<(), Error> {
+    let not_a_time =
+        |_| Error::yours(format!("--minutes {} is not a length of time", verb.minutes));
+    let each = Duration::try_from_secs_f64(verb.minutes * 60.0).map_err(not_a_time)?;
     if let Some(hours) = verb.hours {
-        return run_for(verb, hours);
+        return run_for(verb, each, hours);
     }
     for seed in verb.seed..verb.seed.saturating_add(verb.seeds) {
-        match sim::random(seed, verb.minutes) {
+        match sim::random(seed, each, None) {
             Ok(summary) => output::write(format!("{summary}\n").as_bytes())?,
             Err(failure) => {
                 let again = format!("mainstay sim --seed {seed} --minutes {}", verb.minutes);
@@ -56,7 +59,7 @@ struct Total {
     coverage: Coverage,
 }
 
-fn run_for(verb: &Verb, hours: f64) -> Result<(), Error> {
+fn run_for(verb: &Verb, each: Duration, hours: f64) -> Result<(), Error> {
     let begun = Instant::now();
     let span = Duration::try_from_secs_f64(hours * 3600.0).ok();
     let end = span.and_then(|span| begun.checked_add(span));
@@ -70,7 +73,7 @@ fn run_for(verb: &Verb, hours: f64) -> Result<(), Error> {
                 total.seeds += 1;
                 verb.seed.saturating_add(total.seeds - 1)
             };
-            let ended = sim::random(seed, verb.minutes);
+            let ended = sim::random(seed, each, None);
             if let Err(failure) = &ended {
                 output::write(script_of(failure, end).as_bytes())?;
             }

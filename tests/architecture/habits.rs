@@ -19,7 +19,7 @@ const LISTED: &[(&str, &str)] = &[
     ("tests/applications", "tests/applications/main.rs"),
     ("tests/oracle", "crates/kinds/src/tests.rs"),
     ("tests/harness", "tests/pods/node.rs"),
-    ("tests/scripts", "tests/scripts.rs"),
+    ("tests/scripts", "crates/sim/tests/scripts.rs"),
     ("tests/fixtures", "tests/"),
     ("tests/clients/go", "tests/clients/go.rs"),
     ("tests/kubectl/newest", "tests/kubectl/world.rs"),
@@ -168,7 +168,7 @@ fn is_root(path: &str) -> bool {
     let is_target = |folder: &str| matches!(folder, "tests" | "benches" | "examples");
     match parts.as_slice() {
         ["src", "lib.rs" | "main.rs"] | ["crates", _, "src", "lib.rs"] => true,
-        ["crates", _, "build.rs"] => true,
+        ["crates", _, "build.rs"] | ["crates", _, "tests", _] => true,
         [folder, _] | [folder, _, "main.rs"] => is_target(folder),
         _ => false,
     }

@@ -73,6 +73,7 @@ use model::{
     session::{Hello, ObservedEvent, ObservedPod, STATIC_PODS, ToAgent, ToServer, Welcome},
 };
 use node::{
+    DesiredState, MachineFacts,
     dns::{LISTEN_PORT, Resolvers, SearchPath},
     encryption::Keyring,
     files::{PodDns, node_resolv_conf, search_domains},
@@ -97,13 +98,12 @@ use tokio_util::sync::CancellationToken;
 use trust::{ALPN_AGENT, ALPN_HTTP, KeyFiles};
 
 use self::{
-    cache::{Cache, DesiredState},
+    cache::Cache,
     claim_folders::ClaimFolders,
     command::Netns,
     disk::Disk,
     docker::Machine,
     driver::{Observation, PodsHandle},
-    facts::MachineFacts,
     network::Network,
     proxy::Proxy,
     reach::Reach,
@@ -305,8 +305,7 @@ impl Agent {
         let machine = machine.asking(api_servers);
         let (docker, calls, probes) = (machine.docker(), machine.calls(), machine.probes());
         let engine = docker.version().await.ok().and_then(|v| v.version).unwrap_or_default();
-        let facts =
-            MachineFacts::find(options.node.clone(), options.address, &engine, &options.dir, port);
+        let facts = facts::find(options.node.clone(), options.address, &engine, &options.dir, port);
         let settings = Settings { node: facts.node.clone(), dns: PodDns::default(), range: None };
         let (pods, observations, pods_task) = driver::start(machine, settings);
         let (tell, health) = watch::channel(Health::default());

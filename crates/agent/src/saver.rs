@@ -10,7 +10,9 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::cache::{Cache, DesiredState};
+use node::DesiredState;
+
+use super::cache::Cache;
 
 /// The time for which changes are collected.
 const SAVE_AFTER: Duration = Duration::from_millis(200);

@@ -38,9 +38,9 @@ use super::{
     claim_folders::{ClaimFolders, FolderSpace},
     conntrack::TableSize,
     dns,
-    facts::MachineFacts,
     traffic::{self, Traffic},
 };
+use node::MachineFacts;
 
 /// The time for which a sample is reused: shorter than any usual scrape interval.
 const LOOK_KEPT: Duration = Duration::from_secs(5);

@@ -9,6 +9,7 @@
 mod admit;
 mod agents;
 mod drive;
+mod earlier;
 mod follow;
 mod keep;
 mod notify;
@@ -25,6 +26,7 @@ mod write;
 pub use admit::{Admission, AdmissionWork, Verdict, problems_of};
 pub use agents::Agents;
 pub use drive::{Driver, DriverConfig, PlanRefusal, ServerFacts, entries};
+pub use earlier::{recall, resumed};
 pub use follow::{FollowWork, Follower, Tip, poll_after, tip};
 pub use keep::{KeepWork, Keeper};
 pub use notify::{NoticeWork, Notifier};

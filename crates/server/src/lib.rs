@@ -99,8 +99,7 @@ pub use join::{
     TokenRequest, join_path, node_leaf_of, server_leaf,
 };
 pub use members::{MemberRequest, RemoveRequest};
-pub use recall::recall;
-pub use resume::{accept_loss, begin_from, resumed, view_of_folder};
+pub use resume::{accept_loss, begin_from, view_of_folder};
 pub use rotation::KeysRequest;
 pub use store::Store;
 pub use vet::{Judgement, judge};

@@ -7,10 +7,10 @@
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use config::ServerConfig;
-use model::{RequestId, Timestamp};
-use plan::{Timing, survivors::Patience};
+use model::RequestId;
+use plan::Timing;
 use raft::{Node, TcpDial};
-use state::{Entry, Outcome, Refusal, State, View};
+use state::View;
 
 use super::{Error, clock, machine::StateMachine, raft_config};
 
@@ -25,27 +25,6 @@ const DAMAGED_LOG: &str = "log.damaged";
 
 /// Time between two checks whether the first snapshot stands for the log.
 const LOOK: Duration = Duration::from_millis(20);
-
-/// State for a new cluster that goes on from `view`, which awaits the nodes of the earlier cluster
-/// for `return_seconds`. Returns also what State refused on the way, which only delays nodes.
-///
-/// `ids` are random: the new cluster's id, and the id of the first entry.
-pub fn resumed(
-    view: &View,
-    (cluster, request): (u64, RequestId),
-    now: Timestamp,
-    return_seconds: i64,
-) -> (State, Vec<Refusal>) {
-    let mut state = State::resumed(view, &format!("{cluster:016x}"), now);
-    let commands = plan::resume::prepare(state.view(), Patience::new(now, return_seconds));
-    let outcomes = state.apply(Entry::new(request, now, commands));
-    let refused = outcomes.into_iter().filter_map(|outcome| match outcome {
-        Outcome::Refused(refusal) => Some(refusal),
-        Outcome::Done(_) => None,
-    });
-    let refused = refused.collect();
-    (state, refused)
-}
 
 /// Gives a server without a log one that goes on from `view`.
 pub async fn begin_from(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
@@ -105,7 +84,7 @@ pub(super) fn finish(dir: &Path) -> Result<(), Error> {
 async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
     let ids = (rand::random(), RequestId(rand::random()));
     let return_seconds = Timing::from(&config.timing).node_return_seconds;
-    let (state, refused) = resumed(view, ids, clock::now(), return_seconds);
+    let (state, refused) = lead::resumed(view, ids, clock::now(), return_seconds);
     for refusal in refused {
         tracing::warn!(event = "not prepared", %refusal);
     }
@@ -155,9 +134,11 @@ fn moving(path: &Path, cause: std::io::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::core::v1::ConfigMap;
+    use model::Timestamp;
     use model::{Key, Object, Revision};
     use serde_json::json;
     use state::{ClusterConfig, Command, Expect, Op, Part};
+    use state::{Entry, Outcome, State};
     use tokio::sync::watch;
 
     use super::*;

@@ -417,6 +417,9 @@ impl World {
             // The agent ended before its call reached the runtime.
             return;
         }
+        if let (false, Effect::Do { want, .. }) = (alive, &effect) {
+            node.machine.late.insert(want.uid.clone());
+        }
         let (mut event, ending) = perform(node, effect, now, &self.behaviour);
         if let (true, Event::Listed { result: Ok(found), .. }) = (is_blind, &mut event) {
             found.clear();
@@ -466,7 +469,9 @@ impl World {
             all.filter(|pod| self.single.contains(pod)).collect::<BTreeSet<String>>()
         };
         let Some(here) = self.nodes.get(name).map(running) else { return };
+        let is_known = |node| !self.forgotten.contains(node);
         let others = self.nodes.iter().filter(|(other, _)| *other != name);
+        let others = others.filter(|(other, _)| is_known(name) && is_known(other));
         let twice = others.flat_map(|(other, node)| {
             running(node).into_iter().map(move |pod| (pod, other.clone()))
         });

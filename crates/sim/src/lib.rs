@@ -7,7 +7,7 @@
 //! checked against its invariants and compared with the other replicas. Machines are checked for a
 //! container that runs twice, or a pod on two nodes.
 //!
-//! `tests/scripts.rs` and `mainstay sim` call it. Never here: the real clock, threads, files, the
+//! Its tests and `mainstay sim` call it. Never here: the real clock, threads, files, the
 //! network.
 
 mod agents;
@@ -47,5 +47,5 @@ mod write;
 
 pub use coverage::Coverage;
 pub use defect::Defect;
-pub use random::{Failure, Summary, random, random_with};
+pub use random::{Failure, Summary, random};
 pub use script::run;

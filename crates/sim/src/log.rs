@@ -4,7 +4,7 @@
 //! a leader includes a server with all committed entries. Followers apply entries later than the
 //! leader, and a server that was down for a long time gets a snapshot.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use model::{ClockWatch, RequestId, Timestamp, fnv1a, fnv1a_from};
 use state::{
@@ -46,6 +46,8 @@ pub(super) struct Server {
     /// The number of entries that the server's State has applied.
     applied: usize,
     pub(super) state: State,
+    /// The number of the snapshot that its State was read from; 0 for a State of entries alone.
+    origin: usize,
     /// The last View that was checked and broke no guarantee.
     looked_at: View,
     /// The server's snapshots on disk, the newest last, each with the number of entries that it
@@ -92,6 +94,12 @@ pub(super) struct Log {
     previous: View,
     /// The newest snapshot that a server made, which the others need not make again.
     newest: Option<(Arc<[u8]>, usize)>,
+    /// The number of snapshots that servers have read.
+    restored: usize,
+    /// The States after the last entries, by the number of entries and their [`Server::origin`].
+    /// In a random run, servers of one origin share them: only what a State began with could make
+    /// `apply` give another result.
+    recent: BTreeMap<(usize, usize), State>,
     /// A fault that a test has planted.
     planted: Option<Defect>,
     /// The first broken guarantee.
@@ -259,7 +267,7 @@ impl Log {
             this.disk = Disk::Well;
         }
         this.applied = 0;
-        this.state = State::default();
+        (this.state, this.origin) = (State::default(), 0);
         this.looked_at = View::default();
         this.clock = ClockWatch::default();
         if self.leader == Some(server) || !self.has_majority() {
@@ -287,7 +295,8 @@ impl Log {
         match State::from_snapshot(&bytes) {
             Ok(state) => {
                 let this = &mut self.servers[server];
-                this.state = state;
+                self.restored += 1;
+                (this.state, this.origin) = (state, self.restored);
                 this.applied = index;
                 if this.snapshots.last().is_none_or(|(_, covered)| *covered < index) {
                     this.keep(bytes, index);
@@ -308,14 +317,10 @@ impl Log {
 
     /// Applies the entries before `until`, and returns the outcomes of the last one.
     fn apply_to(&mut self, server: usize, until: usize) -> Option<Vec<Outcome>> {
-        let mut last = None;
+        let (mut last, is_behind) = (None, self.servers[server].applied < until);
         while self.servers[server].applied < until {
-            let index = self.servers[server].applied;
-            let entry = self.entries[index].clone();
-            let this = &mut self.servers[server];
-            last = Some(this.state.apply(entry));
-            this.applied += 1;
-            if this.applied.is_multiple_of(SNAPSHOT_EVERY) {
+            last = self.apply_next(server);
+            if self.servers[server].applied.is_multiple_of(SNAPSHOT_EVERY) {
                 self.store_snapshot(server);
             }
             if self.compare(server) {
@@ -328,10 +333,30 @@ impl Log {
         }
         let every = self.examine_every.max(1);
         let leads = every == 1 || self.leader == Some(server);
-        if last.is_some() && until.is_multiple_of(every) && leads {
+        if is_behind && until.is_multiple_of(every) && leads {
             self.examine(server);
         }
         last
+    }
+
+    /// Applies one entry. Returns its outcomes, unless the State comes from another server.
+    fn apply_next(&mut self, server: usize) -> Option<Vec<Outcome>> {
+        let this = &mut self.servers[server];
+        let entry = &self.entries[this.applied];
+        this.applied += 1;
+        let place = (this.applied, this.origin);
+        if let Some(state) = self.recent.get(&place) {
+            this.state = state.clone();
+            return None;
+        }
+        let outcomes = this.state.apply(entry.clone());
+        if self.examine_every > 1 {
+            self.recent.insert(place, this.state.clone());
+        }
+        if self.recent.len() > BEHIND_MAX {
+            self.recent.pop_first();
+        }
+        Some(outcomes)
     }
 
     fn store_snapshot(&mut self, server: usize) {

@@ -61,6 +61,8 @@ pub(super) struct Machine {
     /// The image and name of each container.
     made: BTreeMap<String, (String, String)>,
     count: u64,
+    /// The uids of pods with a call that ended after the agent which made it.
+    pub(super) late: BTreeSet<String>,
     /// The folders with the data of claims.
     pub(super) folders: BTreeSet<VolumeFolder>,
     /// The first broken guarantee.
@@ -136,6 +138,7 @@ impl Machine {
             }
             (Step::CreateSandbox, _) => self.create_sandbox(want, ip, now),
             (Step::StartSandbox { .. }, make) => {
+                self.examine_address(&want.uid);
                 let found = self.found(want);
                 let ips = Addresses::of_pod(found.claimed, None);
                 match &mut found.sandbox {
@@ -199,24 +202,35 @@ impl Machine {
         ip: Option<Ipv4Addr>,
         now: Timestamp,
     ) -> Result<(), Error> {
-        let holder = self.pods.iter().find(|(_, f)| ip.is_some() && f.claimed == ip);
-        if let Some((uid, _)) = holder.filter(|(uid, _)| **uid != want.uid) {
-            let text = format!("{}: {ip:?} is {uid}'s and given to {}", self.name, want.uid);
-            self.broken.get_or_insert(text);
+        if self.found(want).sandbox.is_some() {
+            // Only a late call can leave a sandbox that the agent does not know.
+            if !self.late.contains(&want.uid) {
+                self.broken.get_or_insert(format!("{}: two sandboxes for {}", self.name, want.key));
+            }
+            return Err(name_in_use());
         }
         self.count += 1;
         let id = format!("{}-sandbox-{}", self.name, self.count);
-        let name = self.name.clone();
         let found = self.found(want);
-        let had = found.sandbox.is_some();
         found.directory = true;
         found.claimed = ip;
         found.sandbox =
             Some(Sandbox { id, state: State::Created, ips: Addresses::default(), created: now });
-        if had {
-            self.broken.get_or_insert(format!("{name}: two sandboxes for {}", want.key));
-        }
         Ok(())
+    }
+
+    /// Checks that no other sandbox has the address of one that starts. A late one may have it, as
+    /// long as it does not run.
+    fn examine_address(&mut self, uid: &str) {
+        let Some(ip) = self.pods.get(uid).and_then(|found| found.claimed) else { return };
+        let holds = |(other, found): &(&String, &MachinePod)| {
+            let runs = found.sandbox.as_ref().is_some_and(|sandbox| sandbox.state.is_running());
+            *other != uid && found.claimed == Some(ip) && (runs || !self.late.contains(*other))
+        };
+        if let Some((holder, _)) = self.pods.iter().find(holds) {
+            let text = format!("{}: {ip} is {holder}'s and given to {uid}", self.name);
+            self.broken.get_or_insert(text);
+        }
     }
 
     fn create_container(
@@ -246,9 +260,8 @@ impl Machine {
             state: State::Created,
         };
         let list = self.found(want).containers.entry(make.name.clone()).or_default();
-        // Docker refuses a second container with the same name.
         if list.iter().any(|c| c.attempt == make.attempt) {
-            return Err(Error::Refused("the container name is already in use".into()));
+            return Err(name_in_use());
         }
         list.push(container);
         Ok(())
@@ -414,6 +427,11 @@ impl Machine {
 fn exited(state: &State, code: i32, now: Timestamp) -> Option<State> {
     let State::Running(started) = *state else { return None };
     Some(State::Exited(Exit { code, started, finished: now, ..Exit::default() }))
+}
+
+/// Docker refuses a second container with the same name.
+fn name_in_use() -> Error {
+    Error::Refused("the container name is already in use".into())
 }
 
 fn no_answer() -> Error {

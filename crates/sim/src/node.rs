@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use agent::{cache::DesiredState, facts::MachineFacts};
 use k8s_openapi::{
     api::core::v1::{Node as CoreNode, NodeStatus, NodeSystemInfo, Pod},
     apimachinery::pkg::apis::meta::v1::Time,
@@ -16,7 +15,7 @@ use model::{
     session::{Hello, ObservedPod, ToAgent, ToServer},
 };
 use node::{
-    NodeFacts,
+    DesiredState, MachineFacts, NodeFacts,
     files::PodDns,
     ipam::PodRange,
     pods::{Effect, Event, Pods, Settings},

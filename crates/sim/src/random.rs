@@ -21,11 +21,14 @@ use super::{
 /// Lines of the story that a failure shows.
 const TAIL: usize = 60;
 
-/// Average time between two commits or faults, in milliseconds.
-const PAUSE_MS: u64 = 4000;
+/// Average time between two commits or faults. A short run has them closer together.
+const PAUSE: Duration = Duration::from_secs(4);
 
-/// The longest duration of a fault, in milliseconds: longer than a node may be silent.
-const FAULT_MS_MAX: u64 = 70_000;
+/// The average number of commits and faults that even the shortest run has.
+const DEEDS_MIN: u32 = 4;
+
+/// The longest duration of a fault, in pauses: in a long run, longer than a node may be silent.
+const FAULT_PAUSES_MAX: f64 = 17.5;
 
 /// The number of people with kubectl.
 const CLIENTS: usize = 3;
@@ -117,15 +120,11 @@ impl Failure {
     }
 }
 
-/// Runs a random cluster for a number of simulated minutes, then waits until it is at rest.
-pub fn random(seed: u64, minutes: u64) -> Result<Summary, Failure> {
-    random_with(seed, minutes, None)
-}
-
-/// A random run of a cluster with a fault that a test plants in it.
-pub fn random_with(seed: u64, minutes: u64, planted: Option<Defect>) -> Result<Summary, Failure> {
-    let mut run = RandomRun::new(seed, planted);
-    run.play(Duration::from_secs(minutes * 60));
+/// Runs a random cluster for a span of simulated time, then waits until it is at rest. `planted` is
+/// a fault that a test plants in it.
+pub fn random(seed: u64, span: Duration, planted: Option<Defect>) -> Result<Summary, Failure> {
+    let mut run = RandomRun::new(seed, span, planted);
+    run.play(span);
     let world = &run.stage.world;
     if let Some(what) = &world.failure {
         let (what, script) = (what.clone(), run.script.join("\n") + "\n");
@@ -160,18 +159,21 @@ struct RandomRun {
     faults: u32,
     servers: u64,
     nodes: u64,
+    /// Whether the run is one of very many: its cluster and its commits are small.
+    is_short: bool,
 }
 
 impl RandomRun {
-    fn new(seed: u64, planted: Option<Defect>) -> Self {
+    fn new(seed: u64, span: Duration, planted: Option<Defect>) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let servers = if rng.random_ratio(1, 4) { 1 } else { 3 };
-        let nodes = rng.random_range(2..=4);
+        let is_short = span < PAUSE * DEEDS_MIN;
+        let nodes = rng.random_range(2..=if is_short { 3 } else { 4 });
         let mut stage = Stage::new(World::new(seed, planted));
         stage.world.story.is_muted = true;
         let (script, ends) = (Vec::new(), BTreeMap::new());
         let (commits, faults) = (0, 0);
-        let mut run = Self { rng, stage, script, ends, commits, faults, servers, nodes };
+        let mut run = Self { rng, stage, script, ends, commits, faults, servers, nodes, is_short };
         run.perform(format!("chaos {seed}"));
         run.perform("chat".to_owned());
         run.perform(format!("servers {servers}"));
@@ -191,6 +193,12 @@ impl RandomRun {
         self.rng.random_range(0..count)
     }
 
+    /// A time below `limit`, in whole milliseconds.
+    fn draw_time(&mut self, limit: Duration) -> Duration {
+        let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+        Duration::from_millis(self.draw(limit.max(1)))
+    }
+
     fn one_of<'a>(&mut self, all: &[&'a str]) -> &'a str {
         all[self.rng.random_range(0..all.len())]
     }
@@ -204,11 +212,12 @@ impl RandomRun {
 
     fn play(&mut self, span: Duration) {
         let until = self.stage.world.now + span;
+        let pause = PAUSE.min(span / DEEDS_MIN);
         self.commit();
         while self.stage.world.now < until && self.is_well() {
-            let pause = Duration::from_millis(100 + self.draw(PAUSE_MS * 2));
-            self.wait(pause);
-            if self.draw(3) == 0 { self.commit() } else { self.fault() }
+            let next = Duration::from_millis(100) + self.draw_time(pause * 2);
+            self.wait(next);
+            if self.draw(3) == 0 { self.commit() } else { self.fault(pause) }
         }
         if self.is_well() {
             self.perform("peace".to_owned());
@@ -247,7 +256,8 @@ impl RandomRun {
             let bad = self.commits - 1;
             return self.perform(format!("revert c{bad} as {name}"));
         }
-        for _ in 0..=self.draw(2) {
+        let more = if self.is_short { 0 } else { self.draw(2) };
+        for _ in 0..=more {
             self.edit();
         }
         match choice {
@@ -304,7 +314,7 @@ impl RandomRun {
     // --- faults ---
 
     /// Begins a fault, and notes the command that ends it.
-    fn fault(&mut self) {
+    fn fault(&mut self, pause: Duration) {
         self.faults += 1;
         let (node, server) = (self.draw(self.nodes), 1 + self.draw(self.servers));
         let (choice, few) = (self.draw(1000), 1 + self.draw(5));
@@ -347,7 +357,7 @@ impl RandomRun {
         };
         self.perform(begin);
         if !end.is_empty() {
-            let after = Duration::from_millis(1000 + self.draw(FAULT_MS_MAX));
+            let after = pause / 4 + self.draw_time(pause.mul_f64(FAULT_PAUSES_MAX));
             let at = self.stage.world.now + after;
             self.ends.insert((at, self.faults), end);
         }

@@ -66,6 +66,11 @@ impl World {
         self.judge_history();
         (0..self.log.servers.len()).for_each(|server| self.kill_server(server));
         self.log.lose_all();
+        let files = self.repository.status_tree.iter().filter(|(at, _)| at.starts_with("nodes/"));
+        let named = files.filter_map(|(_, bytes)| report::NodeFile::read(bytes));
+        let named: Vec<String> = named.map(|node| node.summary.name).collect();
+        let unknown = self.nodes.keys().filter(|node| !named.contains(&node.to_string()));
+        self.forgotten.extend(unknown.cloned());
         self.clusters += 1;
         self.history.begin_anew();
         self.clients.iter_mut().for_each(Client::forget);
@@ -79,7 +84,7 @@ impl World {
         let view = State::from_snapshot(saved)?.view().clone();
         let ids = (u64::from(self.clusters), RequestId(self.random_u128()));
         let (state, refused) =
-            server::resumed(&view, ids, self.now, self.config.timing.node_return_seconds);
+            lead::resumed(&view, ids, self.now, self.config.timing.node_return_seconds);
         self.log.begin_from(&state.to_snapshot());
         refused.is_empty().then_some(()).ok_or_else(|| format!("{refused:?}"))
     }

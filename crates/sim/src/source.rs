@@ -13,7 +13,6 @@ use plan::{
     },
     survivors::Patience,
 };
-use server::recall;
 use state::{Command, MAIN_SOURCE, View};
 
 use super::{
@@ -231,7 +230,7 @@ impl World {
         let Some(config) = view.config().filter(|_| view.head().is_none()) else { return before };
         let files = self.repository.status_tree.iter();
         for (path, bytes) in files.filter(|(path, _)| report::is_remembered(path)) {
-            recall(&mut before, path, bytes);
+            lead::recall(&mut before, path, bytes);
         }
         before.give(&mut candidate.wanted, config);
         before

@@ -75,6 +75,9 @@ pub(super) struct World {
     pub(super) ran_on: BTreeMap<String, NodeName>,
     /// The names of pods that may run only once: those of StatefulSets.
     pub(super) single: BTreeSet<String>,
+    /// The nodes that were not on the status branch when a cluster was lost: the next cluster
+    /// cannot know what runs there.
+    pub(super) forgotten: BTreeSet<NodeName>,
     /// Commands of controllers that State refused.
     pub(super) refusals: Vec<String>,
     /// The first broken guarantee.
@@ -119,6 +122,7 @@ impl World {
             fuse: None,
             ran_on: BTreeMap::new(),
             single: BTreeSet::new(),
+            forgotten: BTreeSet::new(),
             refusals: Vec::new(),
             failure: None,
             electing: false,

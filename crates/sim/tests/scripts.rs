@@ -10,26 +10,32 @@ use std::{
         Mutex,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use mainstay::sim::{self, Defect, Failure};
+use sim::{Defect, Failure};
 
-/// Default number of seeds; `MAINSTAY_SEEDS` changes it.
-const SEEDS: u64 = 100;
+#[global_allocator]
+static ALLOCATOR: allocator::Jemalloc = allocator::Jemalloc;
+
+/// The numbers of short and of long runs. A build that is not optimised takes six times as long for
+/// each; `tests/run simulation` makes one that is.
+const SEEDS: (u64, u64) = if cfg!(debug_assertions) { (50, 10) } else { (1_000, 100) };
+
+/// Virtual time of commits and faults in a short run, where they meet pods and clusters that only
+/// begin, and in a long one, where nodes are given up. `mainstay sim` has longer runs.
+const SHORT: Duration = Duration::from_secs(3);
+const LONG: Duration = Duration::from_secs(60);
 
 /// The planted faults that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
 /// looks for all faults, and the name of one for that one.
 const QUICK: [Defect; 3] = [Defect::ForgottenRequest, Defect::SnapshotGap, Defect::WatchGap];
 
-/// Most seeds that one planted fault may take: ten minutes in a debug build on two processors.
+/// Most seeds that one planted fault may take: three minutes in an optimised build.
 const FAULT_SEEDS_MAX: u64 = 1_500;
 
-/// Virtual minutes of commits and faults in each run; `mainstay sim` has longer runs.
-const MINUTES: u64 = 1;
-
 fn scripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/scripts");
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut paths: Vec<_> = entries.filter(|p| p.extension().is_some_and(|e| e == "txt")).collect();
     paths.sort();
@@ -87,15 +93,19 @@ fn number(name: &str) -> Option<u64> {
 }
 
 /// Runs seeds and returns the failures; `first_only` ends with the first one.
-fn run_seeds(seeds: Range<u64>, planted: Option<Defect>, first_only: bool) -> Vec<Failure> {
-    let minutes = number("MAINSTAY_MINUTES").unwrap_or(MINUTES);
+fn run_seeds(
+    seeds: Range<u64>,
+    span: Duration,
+    planted: Option<Defect>,
+    first_only: bool,
+) -> Vec<Failure> {
     let failures = Mutex::new(Vec::new());
     on_two_threads(|at| {
         let seed = seeds.start + at as u64;
         if seed >= seeds.end || first_only && !failures.lock().unwrap().is_empty() {
             return false;
         }
-        if let Err(failure) = sim::random_with(seed, minutes, planted) {
+        if let Err(failure) = sim::random(seed, span, planted) {
             failures.lock().unwrap().push(failure);
         }
         true
@@ -104,17 +114,27 @@ fn run_seeds(seeds: Range<u64>, planted: Option<Defect>, first_only: bool) -> Ve
 }
 
 /// No guarantee breaks under any fault, and the cluster recovers once the faults end.
-#[test]
-fn random_runs_keep_every_promise() {
+/// `MAINSTAY_SEED` and `MAINSTAY_SEEDS` choose other seeds.
+fn keep_every_promise(seeds: u64, span: Duration) {
     let (first, seeds) =
-        (number("MAINSTAY_SEED").unwrap_or(1), number("MAINSTAY_SEEDS").unwrap_or(SEEDS));
+        (number("MAINSTAY_SEED").unwrap_or(1), number("MAINSTAY_SEEDS").unwrap_or(seeds));
     let begun = Instant::now();
-    let failed = run_seeds(first..first + seeds, None, false);
-    println!("{seeds} seeds in {:.1} s", begun.elapsed().as_secs_f64());
+    let failed = run_seeds(first..first + seeds, span, None, false);
+    println!("{seeds} seeds of {span:?} in {:.1} s", begun.elapsed().as_secs_f64());
     if let Some(failure) = failed.first() {
-        let (count, steps) = (failed.len(), failure.steps());
-        panic!("{count} of {seeds} seeds failed:\n{failure}\n\nthe last steps:\n{steps}");
+        let (all, steps) = (Vec::from_iter(failed.iter().map(|f| f.seed)), failure.steps());
+        panic!("the seeds {all:?} failed:\n{failure}\n\nthe last steps:\n{steps}");
     }
+}
+
+#[test]
+fn short_random_runs_keep_every_promise() {
+    keep_every_promise(SEEDS.0, SHORT);
+}
+
+#[test]
+fn long_random_runs_keep_every_promise() {
+    keep_every_promise(SEEDS.1, LONG);
 }
 
 /// A fault in a server, an agent or a disk does not stay unseen. Prints how long it takes to find.
@@ -129,10 +149,10 @@ fn random_runs_find_what_is_planted() {
     let mut missed = Vec::new();
     for fault in Defect::ALL.into_iter().filter(is_wanted) {
         let begun = Instant::now();
-        let found = run_seeds(1..FAULT_SEEDS_MAX, Some(fault), true);
+        let found = run_seeds(1..FAULT_SEEDS_MAX, LONG, Some(fault), true);
         let seconds = begun.elapsed().as_secs_f64();
         // A seed that fails without the fault has not found it.
-        match found.iter().find(|f| run_seeds(f.seed..f.seed + 1, None, true).is_empty()) {
+        match found.iter().find(|f| run_seeds(f.seed..f.seed + 1, LONG, None, true).is_empty()) {
             Some(failure) => println!("{fault:?}: {seconds:.1} s, {failure}"),
             None => missed.push(fault),
         }

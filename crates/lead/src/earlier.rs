@@ -1,0 +1,40 @@
+//! What a new cluster takes over from an earlier one: from its State, or from its status branch.
+
+use model::{RequestId, Timestamp};
+use plan::{delivery::recall::PreviousCluster, survivors::Patience};
+use state::{Entry, Outcome, Refusal, State, View};
+
+/// State for a new cluster that goes on from `view`, which awaits the nodes of the earlier cluster
+/// for `return_seconds`. Returns also what State refused on the way, which only delays nodes.
+///
+/// `ids` are random: the new cluster's id, and the id of the first entry.
+pub fn resumed(
+    view: &View,
+    (cluster, request): (u64, RequestId),
+    now: Timestamp,
+    return_seconds: i64,
+) -> (State, Vec<Refusal>) {
+    let mut state = State::resumed(view, &format!("{cluster:016x}"), now);
+    let commands = plan::resume::prepare(state.view(), Patience::new(now, return_seconds));
+    let outcomes = state.apply(Entry::new(request, now, commands));
+    let refused = outcomes.into_iter().filter_map(|outcome| match outcome {
+        Outcome::Refused(refusal) => Some(refusal),
+        Outcome::Done(_) => None,
+    });
+    let refused = refused.collect();
+    (state, refused)
+}
+
+/// Adds the content of one file of the status branch.
+pub fn recall(recalled: &mut PreviousCluster, path: &str, bytes: &[u8]) {
+    if path.starts_with("nodes/") {
+        if let Some(node) = report::NodeFile::read(bytes) {
+            recalled.put_node(&node.summary.name, &node.pod_range, node.summary.ready);
+        }
+    } else if let Some(object) = report::ObjectFile::read(bytes)
+        && let (Some(service), "Service") = (&object.service, object.kind.as_str())
+    {
+        let (namespace, name) = (&object.namespace, &object.name);
+        recalled.put_service(namespace, name, &service.cluster_ip, &service.ports);
+    }
+}
