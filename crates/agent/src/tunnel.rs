@@ -137,8 +137,10 @@ impl Tunnel {
             synced.made = true;
             synced.changes.push(format!("made the tunnel {DEVICE} on {}", below.ifname));
             if let Err(error) = in_sys(netns, DEADLINE, || steering::turn_on(DEVICE)).await {
-                let text = "one processor takes all packets that another node sends through it";
-                synced.changes.push(format!("{text}: {error}"));
+                synced.changes.push(format!(
+                    "{DEVICE} works, but slower: no receive packet steering ({error}); it needs a \
+                     writable /sys and a kernel with CONFIG_RPS"
+                ));
             }
         }
         if !below.has_ipv4() {

@@ -4,11 +4,11 @@
 //! first broken guarantee. Servers, agents, machines, the network, the clock and the remote are
 //! simulated as values. The code that decides is the real one (render, State, controllers,
 //! scheduler, the leader's work, the agent's pods, reports). After every entry each State is
-//! checked against its invariants and compared with the other replicas. Machines are checked for a
-//! container that runs twice, or a pod on two nodes.
+//! checked against its invariants and compared with the other replicas; in a random run, replicas
+//! that began alike share one State. Machines are checked for a container that runs twice, or a pod
+//! on two nodes.
 //!
-//! Its tests and `mainstay sim` call it. Never here: the real clock, threads, files, the
-//! network.
+//! Its tests and `mainstay sim` call it. Never here: the real clock, threads, files, the network.
 
 mod agents;
 mod chat;
