@@ -15,7 +15,7 @@ const PURE: [&str; 12] = [
 ];
 
 /// Outside crates that only carry values, and never touch files, clocks or sockets.
-const VALUES: [&str; 25] = [
+const VALUES: [&str; 27] = [
     "base64",
     "bcrypt",
     "flate2",
@@ -27,6 +27,7 @@ const VALUES: [&str; 25] = [
     "k8s-openapi",
     "md-5",
     "memchr",
+    "once_cell",
     "regex",
     "schemars",
     "serde",
@@ -39,6 +40,7 @@ const VALUES: [&str; 25] = [
     "smol_str",
     "thiserror",
     "time",
+    "triomphe",
     "uuid",
     "x509-parser",
 ];

@@ -1,9 +1,12 @@
 //! The identity of an object.
 
-use std::{cmp::Ordering, fmt, ops::Deref, sync::Arc};
+use std::{cell::RefCell, cmp::Ordering, fmt, ops::Deref};
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
+use triomphe::Arc;
+
+use super::{fnv1a, fnv1a_from};
 
 /// A kind within its API group, without a version: `Deployment.apps`, `Pod`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,25 +59,65 @@ impl fmt::Display for GroupKind {
 #[serde(try_from = "String", into = "String")]
 pub struct Key(Arc<KeyParts>);
 
-/// The fields of a [`Key`].
+/// The fields of a [`Key`]: the name, and those of its [`Collection`].
 #[derive(PartialEq, Eq, Hash)]
 pub struct KeyParts {
-    /// The kind, without a version.
-    pub kind: GroupKind,
-    /// The namespace; empty for cluster-scoped kinds.
-    pub namespace: SmolStr,
+    collection: Arc<Collection>,
     /// The name.
     pub name: SmolStr,
 }
 
+/// The objects of one kind in one namespace. Their keys share it, and take less than half the
+/// memory so.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Collection {
+    /// The kind, without a version.
+    pub kind: GroupKind,
+    /// The namespace; empty for cluster-scoped kinds.
+    pub namespace: SmolStr,
+}
+
+/// The number of collections that a thread keeps for its next keys.
+const RECENT_MAX: usize = 64;
+
+thread_local! {
+    /// Each collection has its place by a hash, and takes it from the one before. Only memory and
+    /// speed depend on what is found here.
+    static RECENT: RefCell<[Option<Arc<Collection>>; RECENT_MAX]> =
+        const { RefCell::new([const { None }; RECENT_MAX]) };
+}
+
+impl Collection {
+    fn shared(group: &str, kind: &str, namespace: &str) -> Arc<Self> {
+        let hash = fnv1a_from(fnv1a(kind.as_bytes()), namespace.as_bytes());
+        let is_wanted = |known: &&Arc<Self>| {
+            known.kind.kind == kind && known.kind.group == group && known.namespace == namespace
+        };
+        RECENT.with_borrow_mut(|recent| {
+            let place = &mut recent[(hash % RECENT_MAX as u64) as usize];
+            place.as_ref().filter(is_wanted).cloned().unwrap_or_else(|| {
+                let new = Self { kind: GroupKind::new(group, kind), namespace: namespace.into() };
+                place.insert(Arc::new(new)).clone()
+            })
+        })
+    }
+}
+
+impl Deref for KeyParts {
+    type Target = Collection;
+
+    fn deref(&self) -> &Collection {
+        &self.collection
+    }
+}
+
 impl Ord for KeyParts {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Neighbours in a map have most parts in common, and short texts are equal without a call.
-        let order = |a: &SmolStr, b: &SmolStr| if a == b { Ordering::Equal } else { a.cmp(b) };
-        order(&self.kind.kind, &other.kind.kind)
-            .then_with(|| order(&self.kind.group, &other.kind.group))
-            .then_with(|| order(&self.namespace, &other.namespace))
-            .then_with(|| self.name.cmp(&other.name))
+        // Neighbours in a map mostly share their collection, which is seen without reading it.
+        match self.collection == other.collection {
+            true => self.name.cmp(&other.name),
+            false => self.collection.cmp(&other.collection),
+        }
     }
 }
 
@@ -92,12 +135,17 @@ pub struct KeyError(String);
 impl Key {
     /// The key of an object whose kind is a value.
     pub fn new(kind: GroupKind, namespace: &str, name: &str) -> Self {
-        Self(Arc::new(KeyParts { kind, namespace: namespace.into(), name: name.into() }))
+        Self::named(&kind.group, &kind.kind, namespace, name)
+    }
+
+    fn named(group: &str, kind: &str, namespace: &str, name: &str) -> Self {
+        let collection = Collection::shared(group, kind, namespace);
+        Self(Arc::new(KeyParts { collection, name: name.into() }))
     }
 
     /// The key of an object of a typed kind. `namespace` is empty for cluster-scoped kinds.
     pub fn of<T: k8s_openapi::Resource>(namespace: &str, name: &str) -> Self {
-        Self::new(GroupKind::of::<T>(), namespace, name)
+        Self::named(T::GROUP, T::KIND, namespace, name)
     }
 
     /// Whether this is the key of an object of kind `T`.
@@ -107,7 +155,9 @@ impl Key {
 
     /// The path form: `Deployment.apps/shop/web`, `Node//n1`.
     pub fn to_path(&self) -> String {
-        format!("{}/{}/{}", self.kind, self.namespace, self.name)
+        let GroupKind { kind, group } = &self.kind;
+        let dot = if group.is_empty() { "" } else { "." };
+        [kind, dot, group, "/", &self.namespace, "/", &self.name].concat()
     }
 
     /// Parses the path form.
@@ -123,7 +173,7 @@ impl Key {
         if kind.is_empty() || name.is_empty() {
             return Err(fail());
         }
-        Ok(Self::new(GroupKind::new(group, kind), namespace, name))
+        Ok(Self::named(group, kind, namespace, name))
     }
 }
 
@@ -184,5 +234,33 @@ impl NodeName {
 impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_of_one_collection_share_it() {
+        let [one, other] = ["a", "b"].map(|name| Key::parse(&format!("Pod/shop/{name}")).unwrap());
+        assert!(Arc::ptr_eq(&one.collection, &other.collection));
+        assert_eq!(size_of::<KeyParts>(), 32);
+    }
+
+    /// What must not happen: a key gets the collection that has the same place among the recent
+    /// ones, or its order depends on what it shares.
+    #[test]
+    fn keys_keep_their_parts_and_order_among_many_collections() {
+        let mut paths = Vec::new();
+        for kind in ["Job", "Job.batch", "Job.other", "Pod"] {
+            for namespace in 0..RECENT_MAX * 2 {
+                paths.extend(["a", "b"].map(|name| format!("{kind}/n{namespace:03}/{name}")));
+            }
+        }
+        let keys = |paths: &[String]| Vec::from_iter(paths.iter().map(|p| Key::parse(p).unwrap()));
+        let (first, second) = (keys(&paths), keys(&paths));
+        assert_eq!(Vec::from_iter(first.iter().map(Key::to_path)), paths);
+        assert!(first == second && first.iter().zip(&second[1..]).all(|(one, next)| one < next));
     }
 }

@@ -29,6 +29,7 @@
 //! | generation | of an object: the number of changes of its spec (Kubernetes' word); of an assignment: the [`Revision`] of the view from which it was made |
 //! | object | one Kubernetes object, as canonical JSON with a typed view; [`Object`] |
 //! | key | kind, namespace and name of an object; [`Key`] |
+//! | collection | the objects of one kind in one namespace; [`Collection`] |
 //! | kind | the type of an object, and the cluster's rules for this type |
 //! | write | a request that creates, changes or deletes an object through the API |
 //! | edit | the change of files that carries out a write in Git |
@@ -80,7 +81,7 @@ pub use commit_failure::CommitFailure;
 pub use decoding::{explain, reworded};
 pub use hash::{fnv1a, fnv1a_from, name_suffix};
 pub use ids::{CommitId, CommitName, MAIN_SOURCE, RequestId, Revision};
-pub use key::{GroupKind, Key, KeyError, KeyParts, NodeName};
+pub use key::{Collection, GroupKind, Key, KeyError, KeyParts, NodeName};
 pub use object::{Controller, Object, ObjectError};
 pub use objects::Objects;
 pub use problem::Problem;

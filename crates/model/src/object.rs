@@ -1,18 +1,16 @@
 //! One Kubernetes object.
 
-use std::{
-    any::Any,
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::{any::Any, borrow::Cow, fmt, sync::OnceLock};
 
 use k8s_openapi::{
     Metadata,
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
+use once_cell::race::OnceBox;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use smol_str::SmolStr;
+use triomphe::{Arc, HeaderSlice};
 
 use super::{GroupKind, Key, ReadError, Revision, read, read_slice};
 
@@ -28,10 +26,17 @@ pub struct Object(Arc<Inner>);
 struct Inner {
     /// Shared by all copies, even if their decoded views differ.
     body: Arc<Body>,
-    /// Empty when the typed view has the metadata too, and in a lean object until the first use.
+    /// Empty in a lean object, until the first use.
+    decoded: OnceBox<Decoded>,
+}
+
+/// What was decoded of an object.
+#[derive(Default)]
+struct Decoded {
+    /// Empty when the typed view has the metadata too.
     meta: OnceLock<Box<ObjectMeta>>,
     /// `None` inside: the bytes cannot be decoded as the type of the first call.
-    typed: OnceLock<Option<Box<dyn TypedView>>>,
+    typed: OnceLock<Option<SharedView>>,
 }
 
 /// The owner that controls an object.
@@ -52,13 +57,14 @@ impl Controller {
     }
 }
 
-/// The JSON, and the values that are needed all the time: they are kept when the decoded view is
-/// dropped.
-struct Body {
+/// The summary and the text of an object, in one allocation. The text is the JSON, and behind it
+/// the values of spans that were not found in it.
+type Body = HeaderSlice<Summary, str>;
+
+/// The values that are needed all the time: they are kept when the decoded view is dropped.
+struct Summary {
     key: Key,
-    /// The JSON. Behind it stand the values of spans that it has only with escapes.
-    text: Box<str>,
-    json: Span,
+    json_bytes: u32,
     api_version: Span,
     /// Empty for an object that was never stored.
     uid: Span,
@@ -68,37 +74,44 @@ struct Body {
     is_owned: bool,
     controller: Option<Box<Controller>>,
     /// See [`Object::gist`].
-    gist: OnceLock<Box<dyn Any + Send + Sync>>,
+    gist: OnceBox<Box<dyn Any + Send + Sync>>,
 }
 
-/// A part of [`Body::text`], in place of a copy: a server has hundreds of thousands of objects.
+/// A part of an object's text, in place of a copy: a server has hundreds of thousands of objects.
 #[derive(Clone, Copy)]
 struct Span {
     start: u32,
     end: u32,
 }
 
-impl Span {
-    fn new(start: usize, part: &str) -> Result<Self, ObjectError> {
-        let number = |at: usize| u32::try_from(at).map_err(|_| ObjectError::TooLarge);
-        Ok(Self { start: number(start)?, end: number(start + part.len())? })
-    }
+/// Most bytes of a value that is looked for in the JSON. The search needs no preparation, and takes
+/// at most so many steps for each byte.
+const SOUGHT_BYTES_MAX: usize = 128;
 
-    /// A place of `part` in `text`, to which it is added when there is none.
-    fn place(text: &mut String, part: &str) -> Result<Self, ObjectError> {
-        let start = memchr::memmem::find(text.as_bytes(), part.as_bytes()).unwrap_or_else(|| {
-            text.push_str(part);
+impl Span {
+    /// A place of `part` in `text`, to which it is added when none is found.
+    fn place(text: &mut Cow<'_, str>, part: &str) -> Result<Self, ObjectError> {
+        let (all, sought) = (text.as_bytes(), part.as_bytes());
+        let found = match sought {
+            [] => Some(0),
+            _ if sought.len() > SOUGHT_BYTES_MAX => None,
+            [first, ..] => {
+                memchr::memchr_iter(*first, all).find(|at| all[*at..].starts_with(sought))
+            }
+        };
+        let start = found.unwrap_or_else(|| {
+            text.to_mut().push_str(part);
             text.len() - part.len()
         });
-        Self::new(start, part)
+        Ok(Self { start: offset(start)?, end: offset(start + part.len())? })
     }
 }
 
-impl Inner {
-    fn lean(body: Arc<Body>) -> Self {
-        Self { body, meta: OnceLock::new(), typed: OnceLock::new() }
-    }
+fn offset(at: usize) -> Result<u32, ObjectError> {
+    u32::try_from(at).map_err(|_| ObjectError::TooLarge)
 }
+
+type SharedView = std::sync::Arc<dyn TypedView>;
 
 /// A typed view, of any type.
 trait TypedView: Any + Send + Sync {
@@ -133,7 +146,7 @@ pub enum ObjectError {
 #[serde(rename_all = "camelCase")]
 struct Head {
     api_version: Option<SmolStr>,
-    kind: Option<String>,
+    kind: Option<SmolStr>,
     metadata: Option<ObjectMeta>,
 }
 
@@ -145,7 +158,7 @@ impl Object {
 
     /// Makes an object from a JSON value.
     pub fn from_value(value: &Value) -> Result<Self, ObjectError> {
-        Self::with_head(read(value)?, serde_json::to_string(value)?)
+        Self::with_head(read(value)?, &serde_json::to_string(value)?)
     }
 
     /// Makes an object from the [`bytes`](Self::bytes) of an earlier one. Only the metadata are
@@ -153,10 +166,10 @@ impl Object {
     pub fn from_canonical(json: &str) -> Result<Self, ObjectError> {
         // `read` takes some times that the decoder of text refuses.
         let head = serde_json::from_str(json).or_else(|_| read_slice(json.as_bytes()))?;
-        Self::with_head(head, json.to_owned())
+        Self::with_head(head, json)
     }
 
-    fn with_head(head: Head, mut text: String) -> Result<Self, ObjectError> {
+    fn with_head(head: Head, json: &str) -> Result<Self, ObjectError> {
         let api_version = head.api_version.ok_or(ObjectError::Missing("apiVersion"))?;
         let kind = head.kind.ok_or(ObjectError::Missing("kind"))?;
         let meta = head.metadata.ok_or(ObjectError::Missing("metadata"))?;
@@ -167,33 +180,43 @@ impl Object {
         let uid = meta.uid.as_deref().unwrap_or_default();
         let mut owners = meta.owner_references.iter().flatten();
         let controller = owners.find(|owner| owner.controller == Some(true) && !uid.is_empty());
-        let body = Body {
+        let mut text = Cow::Borrowed(json);
+        let summary = Summary {
             key,
-            json: Span::new(0, &text)?,
+            json_bytes: offset(json.len())?,
             api_version: Span::place(&mut text, &api_version)?,
             uid: Span::place(&mut text, uid)?,
-            text: text.into(),
             revision: Revision(revision.unwrap_or_default()),
             is_terminating: meta.deletion_timestamp.is_some(),
             is_annotated: meta.annotations.as_ref().is_some_and(|all| !all.is_empty()),
             is_owned: meta.owner_references.as_ref().is_some_and(|all| !all.is_empty()),
             controller: controller.map(|owner| Box::new(Controller::of(owner))),
-            gist: OnceLock::new(),
+            gist: OnceBox::new(),
         };
-        let meta = OnceLock::from(Box::new(meta));
-        Ok(Self(Arc::new(Inner { meta, ..Inner::lean(Arc::new(body)) })))
+        let decoded = Decoded { meta: Box::new(meta).into(), typed: OnceLock::new() };
+        let body = Arc::from_header_and_str(summary, &text);
+        Ok(Self(Arc::new(Inner { body, decoded: OnceBox::with_value(decoded.into()) })))
     }
 
-    fn body(&self) -> &Body {
-        &self.0.body
+    fn summary(&self) -> &Summary {
+        &self.0.body.header
     }
 
     fn text(&self, span: Span) -> &str {
-        &self.body().text[span.start as usize..span.end as usize]
+        &self.0.body.slice[span.start as usize..span.end as usize]
     }
 
     fn json(&self) -> &str {
-        self.text(self.body().json)
+        self.text(Span { start: 0, end: self.summary().json_bytes })
+    }
+
+    fn decoded(&self) -> &Decoded {
+        self.0.decoded.get_or_init(Box::default)
+    }
+
+    /// The typed view, if it was decoded before.
+    fn known_view(&self) -> Option<&SharedView> {
+        self.0.decoded.get()?.typed.get()?.as_ref()
     }
 
     fn is_stored(&self) -> bool {
@@ -205,25 +228,22 @@ impl Object {
     #[must_use]
     pub fn lean(mut self) -> Self {
         match Arc::get_mut(&mut self.0) {
-            Some(inner) => (inner.meta, inner.typed) = (OnceLock::new(), OnceLock::new()),
-            None => self = Self(Arc::new(Inner::lean(self.0.body.clone()))),
+            Some(inner) => inner.decoded = OnceBox::new(),
+            None => self.0 = Arc::new(Inner { body: self.0.body.clone(), decoded: OnceBox::new() }),
         }
         self
     }
 
     /// Whether the object has no decoded view.
     pub fn is_lean(&self) -> bool {
-        self.0.meta.get().is_none() && self.0.typed.get().is_none()
+        self.0.decoded.get().is_none()
     }
 
     /// The object for one read among many objects: the decoded view is dropped with the returned
     /// value, unless the object had one before.
     #[must_use]
     pub fn apart(&self) -> Self {
-        match self.0.typed.get() {
-            Some(_) => self.clone(),
-            None => self.clone().lean(),
-        }
+        if self.known_view().is_some() { self.clone() } else { self.clone().lean() }
     }
 
     /// Whether both values are the same object in memory.
@@ -234,10 +254,11 @@ impl Object {
     /// The object without a second copy of its metadata when the typed view has them.
     #[must_use]
     pub fn trimmed(mut self) -> Self {
-        if let Some(inner) = Arc::get_mut(&mut self.0)
-            && let Some(Some(_)) = inner.typed.get()
+        if let Some(typed) = self.known_view().cloned()
+            && let Some(inner) = Arc::get_mut(&mut self.0)
         {
-            inner.meta = OnceLock::new();
+            let decoded = Decoded { meta: OnceLock::new(), typed: Some(typed).into() };
+            inner.decoded = OnceBox::with_value(decoded.into());
         }
         self
     }
@@ -253,19 +274,19 @@ impl Object {
 
     /// Kind, namespace and name.
     pub fn key(&self) -> &Key {
-        &self.body().key
+        &self.summary().key
     }
 
     /// `apps/v1`
     pub fn api_version(&self) -> &str {
-        self.text(self.body().api_version)
+        self.text(self.summary().api_version)
     }
 
     /// The metadata.
     pub fn meta(&self) -> &ObjectMeta {
-        match self.0.typed.get() {
-            Some(Some(typed)) => (**typed).meta(),
-            _ => self.0.meta.get_or_init(|| Box::new(self.decoded_meta())),
+        match self.known_view() {
+            Some(typed) => typed.meta(),
+            None => self.decoded().meta.get_or_init(|| Box::new(self.decoded_meta())),
         }
     }
 
@@ -276,22 +297,22 @@ impl Object {
 
     /// The uid; empty when the object was never stored.
     pub fn uid(&self) -> &str {
-        self.text(self.body().uid)
+        self.text(self.summary().uid)
     }
 
     /// The revision at which this version was stored; zero when the object was never stored.
     pub fn revision(&self) -> Revision {
-        self.body().revision
+        self.summary().revision
     }
 
     /// Whether the object has annotations.
     pub fn is_annotated(&self) -> bool {
-        self.body().is_annotated
+        self.summary().is_annotated
     }
 
     /// The value of one annotation.
     pub fn annotation(&self, name: &str) -> Option<&str> {
-        if !self.body().is_annotated {
+        if !self.summary().is_annotated {
             return None;
         }
         self.meta().annotations.as_ref()?.get(name).map(String::as_str)
@@ -299,7 +320,7 @@ impl Object {
 
     /// All owners of the object, including those that do not control it.
     pub fn owners(&self) -> &[OwnerReference] {
-        if !self.body().is_owned {
+        if !self.summary().is_owned {
             return &[];
         }
         self.meta().owner_references.as_deref().unwrap_or_default()
@@ -307,7 +328,7 @@ impl Object {
 
     /// The owner that controls this object; `None` for an object that was never stored.
     pub fn controller(&self) -> Option<&Controller> {
-        self.body().controller.as_deref()
+        self.summary().controller.as_deref()
     }
 
     /// The uid of the owner that controls this object.
@@ -320,7 +341,7 @@ impl Object {
 
     /// Whether the object is being deleted, and waits for its grace period or its finalizers.
     pub fn is_terminating(&self) -> bool {
-        self.body().is_terminating
+        self.summary().is_terminating
     }
 
     /// Canonical JSON.
@@ -340,7 +361,7 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
-        self.decoded(None)
+        self.typed(None)
     }
 
     /// As [`view`](Self::view), for a caller that made the object from `value` and still has the
@@ -349,7 +370,7 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
-        self.decoded(Some(value))
+        self.typed(Some(value))
     }
 
     /// As [`view`](Self::view), for one read of many objects: the decoded view is not kept.
@@ -357,7 +378,7 @@ impl Object {
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned,
     {
-        if !self.body().key.is::<T>() {
+        if !self.summary().key.is::<T>() {
             return None;
         }
         read_slice(self.bytes()).ok()
@@ -368,23 +389,23 @@ impl Object {
     /// again. `None` for an object that was never stored, and for any other type than that of the
     /// first call.
     pub fn gist<T: Send + Sync + 'static>(&self, make: impl FnOnce(&Self) -> T) -> Option<&T> {
-        let gist = self.is_stored().then_some(&self.body().gist)?;
-        let gist: &dyn Any = &**gist.get_or_init(|| Box::new(make(self)));
+        let gist = self.is_stored().then_some(&self.summary().gist)?;
+        let gist: &dyn Any = &**gist.get_or_init(|| Box::new(Box::new(make(self))));
         gist.downcast_ref()
     }
 
     /// Never inlined, so that rooms share it (see `reading`).
     #[inline(never)]
-    fn decoded<T>(&self, value: Option<&Value>) -> Option<&T>
+    fn typed<T>(&self, value: Option<&Value>) -> Option<&T>
     where
         T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
     {
-        if !self.body().key.is::<T>() {
+        if !self.summary().key.is::<T>() {
             return None;
         }
         let decode = || value.map_or_else(|| read_slice::<T>(self.bytes()), read);
-        let boxed = || decode().ok().map(|typed| Box::new(typed) as Box<dyn TypedView>);
-        let typed: &dyn Any = self.0.typed.get_or_init(boxed).as_deref()?;
+        let shared = || decode().ok().map(|typed| std::sync::Arc::new(typed) as SharedView);
+        let typed: &dyn Any = self.decoded().typed.get_or_init(shared).as_deref()?;
         typed.downcast_ref()
     }
 }
@@ -436,7 +457,8 @@ mod tests {
     }
 
     fn holds(object: &Object) -> (bool, bool) {
-        (object.0.meta.get().is_some(), object.0.typed.get().is_some())
+        let has_meta = object.0.decoded.get().is_some_and(|decoded| decoded.meta.get().is_some());
+        (has_meta, object.known_view().is_some())
     }
 
     /// What must not happen: an object that gives other answers once its decoded view is dropped.
@@ -468,6 +490,23 @@ mod tests {
         assert_eq!((object.api_version(), object.uid()), ("a\"b/v1", "ü\n1"));
         assert_eq!(object.bytes(), value.to_string().as_bytes());
         assert_eq!(serde_json::to_value(&object).unwrap(), value);
+    }
+
+    /// What must not happen: a uid that almost matches everywhere takes the square of its length.
+    #[test]
+    fn a_long_value_is_kept_beside_the_json_without_a_search() {
+        let uid = "a".repeat(1 << 20) + "b";
+        let meta = json!({"name": "web", "uid": uid});
+        let value = json!({"apiVersion": "v1", "kind": "Thing", "data": uid, "metadata": meta});
+        let object = Object::from_value(&value).unwrap();
+        assert!(object.uid() == uid && object.bytes() == value.to_string().as_bytes());
+        assert_eq!(object.0.body.slice.len(), object.bytes().len() + uid.len());
+    }
+
+    /// With its counter, each fills a size class of the allocator or a few bytes before the text.
+    #[test]
+    fn a_lean_object_is_little_more_than_its_json() {
+        assert_eq!((size_of::<Inner>(), size_of::<Summary>()), (24, 56));
     }
 
     #[test]
