@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 use super::{
     allocate,
     apply::node_of,
-    view::{Change, View},
+    view::{Change, View, is_adopted},
 };
 
 impl View {
@@ -81,7 +81,7 @@ impl View {
     /// Drops the decoded views of all objects whose last change was at or before a revision, and
     /// that were read since. Checks every object.
     pub(super) fn cool_all(&mut self, until: Revision) {
-        let warm = self.objects.values().filter(|o| o.revision() <= until && !o.is_lean());
+        let warm = self.objects.values().filter(|o| !o.is_lean() && o.revision() <= until);
         for object in warm.cloned().collect::<Vec<_>>() {
             self.cool(&object);
             let at = self.history.binary_search_by_key(&object.revision(), |c| c.revision);
@@ -145,13 +145,13 @@ pub(super) const WARM_CHANGES: u64 = 1024;
 /// changes, and is copied once for all of them; a larger group would delay waiting entries.
 pub(super) const COOL_TOGETHER: u64 = 64;
 
-/// The uids of an object's owners for the index; an empty uid for an object without a controlling
-/// owner.
+/// The uids of an object's owners for the index; an empty uid for an object that a controller may
+/// adopt.
 fn owners(object: &Object) -> Vec<SmolStr> {
     let references = object.owners().iter();
     let uids = references.map(|owner| SmolStr::from(&owner.uid)).filter(|uid| !uid.is_empty());
-    let nobody = object.controller_uid().is_none().then(SmolStr::default);
-    uids.chain(nobody).collect()
+    let is_orphan = is_adopted(&object.key().kind) && object.controller_uid().is_none();
+    uids.chain(is_orphan.then(SmolStr::default)).collect()
 }
 
 /// The part of an object in [`View::digest`].

@@ -10,6 +10,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use k8s_openapi::{
     Metadata,
     api::{
+        apps::v1::{ControllerRevision, ReplicaSet},
         batch::v1::Job,
         core::v1::{Event, Pod},
     },
@@ -175,6 +176,11 @@ impl Ending {
             _ => None,
         })
     }
+}
+
+/// Whether controllers adopt the objects of a kind by their labels.
+pub(super) fn is_adopted(kind: &GroupKind) -> bool {
+    kind.is::<Pod>() || kind.is::<ReplicaSet>() || kind.is::<ControllerRevision>()
 }
 
 /// Whether an object is a hook, which runs once with each commit.
@@ -525,12 +531,14 @@ impl View {
         })
     }
 
-    /// The objects of one kind and namespace that have no controlling owner.
+    /// The objects of one kind and namespace that have no controlling owner. Only for the kinds
+    /// that controllers adopt: Pods, ReplicaSets and ControllerRevisions.
     pub fn orphans<'a>(
         &'a self,
         kind: &GroupKind,
         namespace: &str,
     ) -> impl Iterator<Item = &'a Object> + use<'a> {
+        debug_assert!(is_adopted(kind), "orphans of {kind} have no index");
         let start = Key::new(kind.clone(), namespace, "");
         let (kind, namespace) = (kind.clone(), SmolStr::from(namespace));
         let keys = self.owned.get("").map(|keys| keys.range(start..));
