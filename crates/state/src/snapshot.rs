@@ -1,4 +1,8 @@
 //! Converts State to bytes and back.
+//!
+//! A snapshot is one JSON value. Its last field, `objects`, has each object on a line of its own,
+//! so that they are found without parsing. A snapshot in one line, as earlier releases write it,
+//! has the same meaning.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,7 +24,7 @@ use super::{
 /// watch on this replica must list the objects again.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Snapshot<O> {
+struct Snapshot {
     version: u16,
     config: Option<ClusterConfig>,
     revision: Revision,
@@ -36,9 +40,35 @@ struct Snapshot<O> {
     origins: Vec<(Key, Arc<Origin>)>,
     requests: Vec<(RequestId, Vec<Outcome>)>,
     staged: Vec<Adopt>,
-    /// They are read as text, one after the other: to decode them would take most of a server's
-    /// start.
-    objects: Vec<O>,
+}
+
+/// The end of a snapshot's first line, and its last line.
+const OBJECTS_BEGIN: &str = r#","objects":["#;
+const OBJECTS_END: &str = "\n]}";
+
+/// The objects of a snapshot in one line.
+#[derive(Deserialize)]
+struct Objects<'a> {
+    #[serde(borrow)]
+    objects: Vec<&'a RawValue>,
+}
+
+impl Snapshot {
+    /// Reads a snapshot, and its objects as text: to decode them is most of a server's start.
+    fn read(bytes: &[u8]) -> Result<(Self, Vec<&str>), String> {
+        let fields = |bytes: &[u8]| reading::read::<Self>(bytes).map_err(|e| e.to_string());
+        let text = str::from_utf8(bytes).ok().and_then(|text| text.strip_suffix(OBJECTS_END));
+        if let Some(mut lines) = text.map(|text| text.split('\n'))
+            && let Some(first) = lines.next().and_then(|line| line.strip_suffix(OBJECTS_BEGIN))
+        {
+            let snapshot = fields(format!("{first}}}").as_bytes())?;
+            let objects = lines.map(|line| line.strip_suffix(',').unwrap_or(line));
+            return Ok((snapshot, objects.collect()));
+        }
+        let snapshot = fields(bytes)?;
+        let Objects { objects } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+        Ok((snapshot, objects.into_iter().map(RawValue::get).collect()))
+    }
 }
 
 /// An object of a snapshot with all that State must decode of it: most of the work of a start, and
@@ -80,13 +110,21 @@ impl State {
                 .filter_map(|id| Some((*id, self.requests.get(id)?.clone())))
                 .collect(),
             staged: self.staged.clone(),
-            objects: view.objects.values().collect(),
         };
         // A buffer that grows by doubling would need three times the memory for a moment.
-        let mut bytes = Vec::with_capacity(usize::try_from(view.bytes()).unwrap_or_default());
+        let room = usize::try_from(view.bytes()).unwrap_or_default() + 2 * view.len();
+        let mut bytes = Vec::with_capacity(room);
         serde_json::to_writer(&mut bytes, &snapshot).unwrap_or_else(|e| {
             panic!("a snapshot holds only values that serialize, and yet: {e}")
         });
+        // The closing brace.
+        bytes.pop();
+        bytes.extend_from_slice(OBJECTS_BEGIN.as_bytes());
+        for (number, object) in view.objects().enumerate() {
+            bytes.extend_from_slice(if number == 0 { b"\n" } else { b",\n" });
+            bytes.extend_from_slice(object.bytes());
+        }
+        bytes.extend_from_slice(OBJECTS_END.as_bytes());
         bytes
     }
 
@@ -102,7 +140,7 @@ impl State {
         bytes: &'a [u8],
         decode: impl FnOnce(Vec<&'a str>) -> I,
     ) -> Result<Self, String> {
-        let snapshot: Snapshot<&RawValue> = reading::read(bytes).map_err(|e| e.to_string())?;
+        let (snapshot, objects) = Snapshot::read(bytes)?;
         let main = snapshot.head.map(|head| (MAIN_SOURCE.into(), head));
         let mut view = View {
             config: snapshot.config.map(Into::into),
@@ -114,7 +152,7 @@ impl State {
             origins: snapshot.origins.into_iter().collect(),
             ..View::default()
         };
-        for object in decode(snapshot.objects.into_iter().map(RawValue::get).collect()) {
+        for object in decode(objects) {
             view.restore(object?);
         }
         let owned: Vec<Key> = view.origins.keys().cloned().collect();
@@ -135,5 +173,51 @@ impl View {
     fn restore(&mut self, SnapshotObject { object, digest }: SnapshotObject) {
         self.index_with_digest(&object, digest);
         self.objects.insert(object.key().clone(), object.lean());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{Command, Entry, Expect, Op, Part};
+
+    fn with_maps(count: usize) -> State {
+        let put = |number: usize| {
+            let meta = json!({"namespace": "default", "name": format!("map-{number}")});
+            let data = json!({"text": "a line,\n]}"});
+            let value =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data});
+            let object = Object::from_value(&value).unwrap();
+            Op::Put { object, expect: Expect::Any, part: Part::Main }
+        };
+        let (mut state, write) = (State::default(), Command::Write((0..count).map(put).collect()));
+        state.apply(Entry::new(RequestId(1), Timestamp(1), vec![write]));
+        state
+    }
+
+    /// Earlier releases read a snapshot as JSON, and write it in one line.
+    #[test]
+    fn a_snapshot_means_the_same_in_lines_and_in_one() {
+        for count in [0, 1, 3] {
+            let lines = with_maps(count).to_snapshot();
+            let value: Value = serde_json::from_slice(&lines).unwrap();
+            assert_eq!(value["objects"].as_array().unwrap().len(), count);
+            assert_eq!(lines.split(|byte| *byte == b'\n').count(), count + 2);
+            let one = String::from_utf8(lines.clone()).unwrap().replace('\n', "");
+            for bytes in [&lines, one.as_bytes()] {
+                assert_eq!(State::from_snapshot(bytes).unwrap().to_snapshot(), lines);
+            }
+        }
+    }
+
+    /// What must not happen: a part of a snapshot is taken for a State with fewer objects.
+    #[test]
+    fn a_snapshot_that_is_cut_short_is_refused() {
+        let whole = with_maps(3).to_snapshot();
+        for end in 0..whole.len() {
+            assert!(State::from_snapshot(&whole[..end]).is_err(), "{end} bytes");
+        }
     }
 }
