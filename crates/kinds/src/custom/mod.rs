@@ -61,17 +61,17 @@ pub(super) fn entry(definition: &Object) -> Option<KindInfo> {
     let (spec, names) = (&typed.spec, status.accepted_names.as_ref().filter(|_| established)?);
     let value = definition.value();
     let group = SmolStr::from(&spec.group);
-    let versions: Vec<Version> = spec
-        .versions
-        .iter()
-        .zip(value["spec"]["versions"].as_array()?)
-        .map(|(version, raw)| Version::of(&group, version, raw))
-        .collect();
-    let (stored_at, stored) = spec.versions.iter().zip(&versions).find(|(v, _)| v.storage)?;
+    let schemas = value["spec"]["versions"].as_array()?.iter();
+    let schemas: Vec<&Value> = schemas.map(|raw| &raw["schema"]["openAPIV3Schema"]).collect();
+    let versions = spec.versions.iter().zip(&schemas);
+    let versions: Vec<Version> =
+        versions.map(|(v, schema)| Version::of(&group, v, schema)).collect();
+    let at = spec.versions.iter().position(|version| version.storage)?;
+    let (stored_at, stored) = (&spec.versions[at], versions.get(at)?);
     let one_version = status.stored_versions.as_deref().unwrap_or_default().len() <= 1;
     let has_status = stored.has_status;
     let conversion = Conversion::of(spec);
-    let is_plain = one_version && conversion.is_none() && !structural::has_defaults(&stored.schema);
+    let is_plain = one_version && conversion.is_none() && !structural::has_defaults(schemas[at]);
     let also = versions.iter().filter(|v| v.is_served && v.api_version != stored.api_version);
     let also = also.map(|v| ServedAs::custom(&v.api_version)).collect();
     let texts = |list: &Option<Vec<String>>| list.iter().flatten().map(SmolStr::from).collect();
@@ -114,10 +114,10 @@ impl Custom {
         let mut check = Check::default();
         let named = value["apiVersion"].as_str().unwrap_or_default().to_owned();
         let (object, warnings) = self.read(info, value, strictness)?;
-        if let Some(version) = self.version(&named).filter(|version| !version.rules.is_empty()) {
+        if let Some(version) = self.version(&named).filter(|version| !version.rules().is_empty()) {
             let mut value = object.value();
             without_status(info, &mut value);
-            version.rules.judge(&value, Ask::Alone, &mut check);
+            version.rules().judge(&value, Ask::Alone, &mut check);
         }
         match check.errors.is_empty() {
             true => Ok((object, warnings)),
@@ -138,7 +138,7 @@ impl Custom {
             return Ok(());
         }
         let stored = if self.conversion.is_some() { new.api_version() } else { &info.api_version };
-        let stored = self.version(stored).filter(|version| !version.rules.is_empty());
+        let stored = self.version(stored).filter(|version| !version.rules().is_empty());
         let Some(version) = stored else { return Ok(()) };
         let (mut value, live) = (new.value(), live.map(Object::value));
         let ask = match &live {
@@ -150,7 +150,7 @@ impl Custom {
             }
         };
         let mut check = Check::default();
-        version.rules.judge(&value, ask, &mut check);
+        version.rules().judge(&value, ask, &mut check);
         if check.errors.is_empty() { Ok(()) } else { Err(check.errors) }
     }
 
@@ -174,16 +174,16 @@ impl Custom {
         }
         let metadata = read_metadata(&mut value, strictness, &mut check)?;
         let mut gone = Vec::new();
-        structural::prune(&mut value, &version.schema, true, "", &mut gone);
+        structural::prune(&mut value, version.schema(), true, "", &mut gone);
         decode::report_unknown(gone, strictness, &mut check);
         if !check.errors.is_empty() {
             return Err(check.errors);
         }
-        structural::default_fields(&mut value, &version.schema);
+        structural::default_fields(&mut value, version.schema());
         meta::validate(info, &metadata, &mut check);
-        structural::validate(&value, &version.schema, "", &mut check);
+        structural::validate(&value, version.schema(), "", &mut check);
         if !check.errors.is_empty() {
-            if !version.rules.is_empty() {
+            if !version.rules().is_empty() {
                 let text = "some validation rules were not checked because the object was \
                             invalid; correct the existing errors to complete validation";
                 check.invalid("", Value::Null, text);

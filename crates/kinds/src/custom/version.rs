@@ -1,5 +1,7 @@
 //! The versions of a custom kind, as its definition gives them.
 
+use std::sync::OnceLock;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinitionVersion;
 use model::{Object, Timestamp};
 use serde_json::{Value, json};
@@ -33,9 +35,11 @@ pub(super) struct Version {
     pub(super) is_served: bool,
     /// The warning for users of a deprecated version.
     pub(super) deprecation: Option<String>,
-    pub(super) schema: Value,
-    /// The rules of the schema, in CEL.
-    pub(super) rules: Rules,
+    /// The schema as JSON. It is decoded at its first use, to ten times the size: most versions of
+    /// most definitions are never used.
+    schema_text: String,
+    schema: OnceLock<Value>,
+    rules: OnceLock<Rules>,
     pub(super) has_status: bool,
     scale: Option<ScalePaths>,
     columns: Vec<PrinterColumn>,
@@ -67,7 +71,11 @@ struct PrinterColumn {
 }
 
 impl Version {
-    pub(super) fn of(group: &str, version: &CustomResourceDefinitionVersion, raw: &Value) -> Self {
+    pub(super) fn of(
+        group: &str,
+        version: &CustomResourceDefinitionVersion,
+        schema: &Value,
+    ) -> Self {
         let sub = version.subresources.as_ref();
         let scale = sub.and_then(|sub| sub.scale.as_ref()).map(|scale| ScalePaths {
             spec: pointer(&scale.spec_replicas_path),
@@ -81,13 +89,13 @@ impl Version {
             let kind = format!("{api_version} is deprecated");
             version.deprecation_warning.clone().unwrap_or(kind)
         });
-        let schema = raw["schema"]["openAPIV3Schema"].clone();
         Self {
             api_version: api_version.into(),
             is_served: version.served,
             deprecation,
-            rules: Rules::of(&schema),
-            schema,
+            schema_text: schema.to_string(),
+            schema: OnceLock::new(),
+            rules: OnceLock::new(),
             has_status: sub.is_some_and(|sub| sub.status.is_some()),
             scale,
             columns: if columns.is_empty() {
@@ -109,6 +117,16 @@ impl Version {
             },
             selectable: selectable.map(|f| f.json_path.trim_start_matches('.').into()).collect(),
         }
+    }
+
+    pub(super) fn schema(&self) -> &Value {
+        // The text is a part of an object that was decoded, so it decodes.
+        self.schema.get_or_init(|| serde_json::from_str(&self.schema_text).unwrap_or_default())
+    }
+
+    /// The rules of the schema, in CEL.
+    pub(super) fn rules(&self) -> &Rules {
+        self.rules.get_or_init(|| Rules::of(self.schema()))
     }
 }
 
@@ -155,7 +173,7 @@ impl Custom {
 
     /// The schema of one version.
     pub(crate) fn schema(&self, api_version: &str) -> Option<&Value> {
-        self.version(api_version).map(|version| &version.schema)
+        self.version(api_version).map(Version::schema)
     }
 
     /// Whether the API serves the version.
@@ -192,7 +210,7 @@ impl Custom {
     pub(crate) fn shown(&self, api_version: &str, mut value: Value) -> Value {
         value["apiVersion"] = api_version.into();
         if let Some(version) = self.version(api_version) {
-            structural::default_fields(&mut value, &version.schema);
+            structural::default_fields(&mut value, version.schema());
         }
         value
     }
