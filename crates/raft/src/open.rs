@@ -54,7 +54,7 @@ impl Log {
             inner: Mutex::new(inner(meta, &scan, files)),
             spare: Arc::new(Spare::new()),
             keys: options.keys.clone(),
-            bytes: AtomicU64::new(0),
+            bytes: AtomicU64::new(bytes_after(options.snapshot, &scan)),
         });
         let (sender, ops) = channel();
         let (spare, disk) = (shared.spare.clone(), options.disk.clone());
@@ -107,6 +107,13 @@ fn inner(meta: Meta, scan: &Scan, files: BTreeMap<u64, Arc<File>>) -> Inner {
         pace: Pace::default(),
         meta,
     }
+}
+
+/// The bytes of the entries that no snapshot covers. They count for the next snapshot: otherwise
+/// each start of a server that often starts would have more entries to apply.
+fn bytes_after(snapshot: Option<LogId>, scan: &Scan) -> u64 {
+    let uncovered = scan.entries.iter().filter(|entry| entry.index >= next_of(snapshot));
+    uncovered.map(|entry| entry.position.bytes as u64).sum()
 }
 
 fn slot(found: &LiveEntry) -> Slot {

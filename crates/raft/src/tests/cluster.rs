@@ -353,6 +353,27 @@ async fn one_server_starts_again_with_everything() {
     println!("restarted and read back after {:?}", started.elapsed());
 }
 
+/// What must not happen: a server that often starts never writes a snapshot, and each start takes
+/// longer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_entries_before_a_start_count_for_the_next_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let early = |config: &mut Config| config.snapshot_log_bytes = 15_000;
+    let start = || Server::start_with(dir.path(), "127.0.0.1:0", early);
+    let server = start().await;
+    server.node.init_single().await.unwrap();
+    server.put("first", &"v".repeat(10_000)).await.unwrap();
+    assert_eq!(server.node.metrics().snapshot_index, None);
+    server.kill();
+    let server = start().await;
+    server.put("second", &"v".repeat(10_000)).await.unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while server.node.metrics().snapshot_index.is_none() {
+        assert!(Instant::now() < deadline, "no snapshot");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Prints the latency of one client beside that of the disk alone; asserts nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequential_proposals_against_raw_fsync() {
