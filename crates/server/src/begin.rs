@@ -46,7 +46,7 @@ pub async fn begin(
     config: &SourceConfig,
     files: BTreeMap<String, Option<Vec<u8>>>,
 ) -> Result<FirstCommit, Error> {
-    let mirror = open_mirror(dir, config).await?;
+    let mirror = open_mirror(dir, config, remote(config)?).await?;
     let work = move || {
         let within = Duration::from_secs(REMOTE_SECONDS_MAX);
         let message = Message {

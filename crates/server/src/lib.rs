@@ -210,13 +210,16 @@ impl Server {
         let metrics_address = local(&metrics_listener, config.metrics)?;
 
         let quota = quota(config)?;
+        // libgit2's first call reads all roots of trust of the machine; the log is read meanwhile.
+        let checked = config.source.clone();
+        let remote = tokio::task::spawn_blocking(move || remote(&checked));
         let (machine, views) = machine::StateMachine::new();
         let dial = keyring.servers();
         let raft_config = raft_config(dir, config, advertised(config, api_address));
         let node = Node::start(raft_config, machine, Arc::new(TlsDial { config: dial })).await?;
         let store = Store::new(node.clone(), views, keyring.agents(), quota);
 
-        let mirror = open_mirror(dir, &config.source).await?;
+        let mirror = open_mirror(dir, &config.source, remote.await??).await?;
         let stop = CancellationToken::new();
         let mut loops = JoinSet::new();
         let reports: driver::SharedAgents = Arc::default();
@@ -597,9 +600,12 @@ fn remote(config: &SourceConfig) -> Result<Remote, Error> {
     Ok(Remote::new(config.url.clone(), reference(&config.reference)?, auth(config)?)?)
 }
 
-async fn open_mirror(dir: &Path, config: &SourceConfig) -> Result<Arc<Mirror>, Error> {
+async fn open_mirror(
+    dir: &Path,
+    config: &SourceConfig,
+    remote: Remote,
+) -> Result<Arc<Mirror>, Error> {
     deadlines(config)?;
-    let remote = remote(config)?;
     let dir = dir.join("mirror.git");
     let key = signing_key(config)?;
     let open = move || Ok::<_, git::Error>(Mirror::open(dir, remote)?.signing(key));
