@@ -159,7 +159,8 @@ impl Store {
         for _ in 0..HOPS_MAX {
             let proposed = match self.node.propose(bytes.clone()).await {
                 Err(ProposeError::NotLeader { leader: Some(leader) }) => {
-                    ask(self.tls(), &leader, bytes.clone()).await
+                    // Boxed, since its kilobytes of TLS would be moved with each write of a leader.
+                    Box::pin(ask(self.tls(), &leader, bytes.clone())).await
                 }
                 here => here,
             };
