@@ -53,9 +53,13 @@ fn print_spread(what: &str, times: &[f64]) -> f64 {
 
 /// The time of each write, in milliseconds.
 async fn writes(client: &Client, pair: usize) -> Result<Vec<f64>> {
+    // No write waits for the handshake of another client.
+    let mut connections = Vec::new();
+    for _ in 0..CLIENTS {
+        connections.push(client.connect().await?);
+    }
     let mut running = tokio::task::JoinSet::new();
-    for i in 0..CLIENTS {
-        let mut connection = client.connect().await?;
+    for (i, mut connection) in connections.into_iter().enumerate() {
         running.spawn(async move {
             let path = format!("/api/v1/namespaces/{NAMESPACE}/configmaps/map-{i:02}");
             let mut times = Vec::new();

@@ -16,8 +16,9 @@ use crate::{
 };
 
 const OBJECTS: usize = 100_000;
-const STARTS: usize = 3;
-/// Time until memory that only the start needed is given back.
+const STARTS: usize = 7;
+/// Time until a snapshot that is due is written, and memory that only the start needed is given
+/// back.
 const REST: Duration = Duration::from_secs(5);
 
 pub(crate) fn run() -> Result<()> {
@@ -28,7 +29,10 @@ pub(crate) fn run() -> Result<()> {
     common::title(&format!("restart: one server with {OBJECTS} objects"));
     let dir = tempfile::tempdir()?;
     common::keys(dir.path())?;
-    Serving::start("kept", dir.path())?.ask("fill")?;
+    let mut first = Serving::start("kept", dir.path())?;
+    first.ask("fill")?;
+    std::thread::sleep(REST);
+    drop(first);
     tokio::runtime::Runtime::new()?.block_on(async {
         let mut etcd = Etcd::start(&etcd, dir.path(), 1)?;
         fill(&etcd).await?;
