@@ -67,8 +67,8 @@ pub struct KeyParts {
     pub name: SmolStr,
 }
 
-/// The objects of one kind in one namespace. Their keys share it, and take less than half the
-/// memory so.
+/// The objects of one kind in one namespace. Their keys share it, which halves the memory of a
+/// key.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Collection {
     /// The kind, without a version.
@@ -81,8 +81,8 @@ pub struct Collection {
 const RECENT_MAX: usize = 64;
 
 thread_local! {
-    /// Each collection has its place by a hash, and takes it from the one before. Only memory and
-    /// speed depend on what is found here.
+    /// A cache: a hash gives each collection its place, where it replaces any other. Only memory
+    /// and speed depend on what is found here.
     static RECENT: RefCell<[Option<Arc<Collection>>; RECENT_MAX]> =
         const { RefCell::new([const { None }; RECENT_MAX]) };
 }

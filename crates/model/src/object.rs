@@ -503,7 +503,7 @@ mod tests {
         assert_eq!(object.0.body.slice.len(), object.bytes().len() + uid.len());
     }
 
-    /// With its counter, each fills a size class of the allocator or a few bytes before the text.
+    /// With its counter, `Inner` has 32 bytes; one field more would take an allocation of 48.
     #[test]
     fn a_lean_object_is_little_more_than_its_json() {
         assert_eq!((size_of::<Inner>(), size_of::<Summary>()), (24, 56));

@@ -214,8 +214,8 @@ impl Log {
         lock(&self.0.inner).pace.is_slow(Instant::now())
     }
 
-    /// Whether more than `limit` bytes were appended since this function last returned true, or,
-    /// until then, since the snapshot with which the log was opened.
+    /// Whether more than `limit` bytes were appended since this function last returned true. When
+    /// the log is opened, the count begins with the entries that no snapshot covers.
     pub(super) fn bytes_to_compact(&self, limit: u64) -> bool {
         let over = self.0.bytes.load(Ordering::Relaxed) > limit;
         if over {

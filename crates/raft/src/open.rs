@@ -110,7 +110,7 @@ fn inner(meta: Meta, scan: &Scan, files: BTreeMap<u64, Arc<File>>) -> Inner {
 }
 
 /// The bytes of the entries that no snapshot covers. They count for the next snapshot: otherwise
-/// each start of a server that often starts would have more entries to apply.
+/// a server that restarts often would apply more entries each time.
 fn bytes_after(snapshot: Option<LogId>, scan: &Scan) -> u64 {
     let uncovered = scan.entries.iter().filter(|entry| entry.index >= next_of(snapshot));
     uncovered.map(|entry| entry.position.bytes as u64).sum()

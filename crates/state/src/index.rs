@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 use super::{
     allocate,
     apply::node_of,
-    view::{Change, View, is_adopted},
+    view::{Change, View, is_adoptable},
 };
 
 impl View {
@@ -150,7 +150,7 @@ pub(super) const COOL_TOGETHER: u64 = 64;
 fn owners(object: &Object) -> Vec<SmolStr> {
     let references = object.owners().iter();
     let uids = references.map(|owner| SmolStr::from(&owner.uid)).filter(|uid| !uid.is_empty());
-    let is_orphan = is_adopted(&object.key().kind) && object.controller_uid().is_none();
+    let is_orphan = is_adoptable(&object.key().kind) && object.controller_uid().is_none();
     uids.chain(is_orphan.then(SmolStr::default)).collect()
 }
 

@@ -42,13 +42,14 @@ struct Snapshot {
     staged: Vec<Adopt>,
 }
 
-/// The end of a snapshot's first line, and its last line.
+/// The end of a snapshot's first line.
 const OBJECTS_BEGIN: &str = r#","objects":["#;
+/// A snapshot's last line.
 const OBJECTS_END: &str = "\n]}";
 
-/// The objects of a snapshot in one line.
+/// A snapshot that has no line for each object: only its objects are read here.
 #[derive(Deserialize)]
-struct Objects<'a> {
+struct OneLine<'a> {
     #[serde(borrow)]
     objects: Vec<&'a RawValue>,
 }
@@ -66,7 +67,7 @@ impl Snapshot {
             return Ok((snapshot, objects.collect()));
         }
         let snapshot = fields(bytes)?;
-        let Objects { objects } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+        let OneLine { objects } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
         Ok((snapshot, objects.into_iter().map(RawValue::get).collect()))
     }
 }

@@ -179,7 +179,7 @@ impl Ending {
 }
 
 /// Whether controllers adopt the objects of a kind by their labels.
-pub(super) fn is_adopted(kind: &GroupKind) -> bool {
+pub(super) fn is_adoptable(kind: &GroupKind) -> bool {
     kind.is::<Pod>() || kind.is::<ReplicaSet>() || kind.is::<ControllerRevision>()
 }
 
@@ -538,7 +538,7 @@ impl View {
         kind: &GroupKind,
         namespace: &str,
     ) -> impl Iterator<Item = &'a Object> + use<'a> {
-        debug_assert!(is_adopted(kind), "orphans of {kind} have no index");
+        debug_assert!(is_adoptable(kind), "orphans of {kind} have no index");
         let start = Key::new(kind.clone(), namespace, "");
         let (kind, namespace) = (kind.clone(), SmolStr::from(namespace));
         let keys = self.owned.get("").map(|keys| keys.range(start..));

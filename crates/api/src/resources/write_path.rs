@@ -84,11 +84,10 @@ pub(super) fn judge(
     if let Some(why) = forged(change) {
         return refused(why);
     }
-    let (origin, writes) = (view.origin(change.key), writes_in(view, change, writes));
-    // `is_of_life` decodes both versions of the object, so it is asked last.
-    if origin.is_none() && writes == Ok(Writes::Direct) || is_of_life(change) {
+    if is_of_life(change) {
         return Ok(WritePath::Log);
     }
+    let origin = view.origin(change.key);
     if let Some(origin) = origin.filter(|_| is_autoscaler(change)) {
         return match origin.open {
             true => Ok(WritePath::Log),
@@ -108,9 +107,16 @@ pub(super) fn judge(
             origin.source, origin.file, origin.line
         ));
     }
-    let writes = match writes {
-        Ok(writes) => writes,
-        Err(why) => return refused(why),
+    let writes = match namespace_of(view, change).and_then(mark) {
+        None => writes,
+        Some("commit") => Writes::Commit,
+        Some("refuse") => Writes::Refuse,
+        Some("direct") => Writes::Direct,
+        Some(other) => {
+            return refused(format!(
+                "its namespace says {MARK}: {other}, which is neither commit nor direct nor refuse"
+            ));
+        }
     };
     let what = &change.info.singular;
     match (writes, origin) {
@@ -126,19 +132,6 @@ pub(super) fn judge(
         (Writes::Direct, None) => Ok(WritePath::Log),
         (Writes::Commit, None) if is_beside(change) => Ok(WritePath::Log),
         (Writes::Commit | Writes::Direct, _) => Ok(WritePath::Git),
-    }
-}
-
-/// The way of writes in the namespace of a change: that of its mark, or that of the cluster.
-fn writes_in(view: &View, change: &Change<'_>, of_cluster: Writes) -> Result<Writes, String> {
-    match namespace_of(view, change).and_then(mark) {
-        None => Ok(of_cluster),
-        Some("commit") => Ok(Writes::Commit),
-        Some("refuse") => Ok(Writes::Refuse),
-        Some("direct") => Ok(Writes::Direct),
-        Some(other) => Err(format!(
-            "its namespace says {MARK}: {other}, which is neither commit nor direct nor refuse"
-        )),
     }
 }
 
