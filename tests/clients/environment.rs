@@ -23,7 +23,8 @@ pub(crate) fn environment(test: &str) -> Option<PathBuf> {
     let begun = succeeds("python3", &["-m", "venv", "--clear", to.to_str().unwrap()]);
     let pip = to.join("bin/pip");
     let pip = pip.to_str().unwrap();
-    let install = ["install", "--quiet", "--requirement", requirements.to_str().unwrap()];
+    // Python compiles the few modules that are used when it first imports them.
+    let install = ["install", "--quiet", "--no-compile", "-r", requirements.to_str().unwrap()];
     match begun.and_then(|()| succeeds(pip, &install)) {
         Ok(()) => std::fs::write(made, wanted).unwrap(),
         Err(why) => {
