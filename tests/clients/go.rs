@@ -1,5 +1,5 @@
 //! client-go: its shared informers, its leader election, and Prometheus' discovery built on it, in
-//! the program of `tests/clients/go`.
+//! the program of `tests/go/clients`.
 
 use std::{
     fs,
@@ -15,7 +15,8 @@ use std::{
 
 use crate::servers::{DEADLINE, World};
 
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/go");
+/// The folder of the module.
+const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/go");
 
 /// Builds the program; `None`, with a printed reason, without a Go that is new enough.
 fn program(test: &str) -> Option<PathBuf> {
@@ -34,11 +35,8 @@ fn program(test: &str) -> Option<PathBuf> {
         Some(_) => {}
     }
     let to = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("clients-go");
-    let build = ["build", "-mod=readonly", "-o", to.to_str().unwrap(), "."];
-    let output = Command::new("go")
-        .args(build)
-        .current_dir(SOURCE)
-        .env("CGO_ENABLED", "0")
+    let output = Command::new(Path::new(SOURCE).join("build"))
+        .args(["-ldflags=-s -w", "-o", to.to_str().unwrap(), "./clients"])
         .output()
         .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();

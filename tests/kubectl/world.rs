@@ -47,7 +47,7 @@ metadata:
 data: {a: b}
 ";
 
-/// The oldest and the newest kubectl (`tests/kubectl/newest`), installed beside the machine's own.
+/// The oldest and the newest kubectl (`tests/go/kubectl`), installed beside the machine's own.
 const PREPARED: [&str; 2] = ["1.20", "1.37"];
 
 /// The kubectls of this machine, the default one first; empty, with a printed reason, without

@@ -1,4 +1,4 @@
-//! Runs the program of `tests/kubernetes/says`, which has Kubernetes' own rules.
+//! Runs the program of `tests/go/kubernetes-says`, which has Kubernetes' own rules.
 
 use std::{
     io::{BufRead, BufReader, Write},
