@@ -24,7 +24,7 @@ use plan::{
     survivors::Patience,
 };
 use seal::Keyring;
-use state::{MAIN_SOURCE, View};
+use state::{MAIN_SOURCE, Refusal, View};
 use tokio::sync::Notify;
 
 use super::{
@@ -32,7 +32,7 @@ use super::{
     rendered_commit::RenderedCommit, sealed::unopened, webhooks::Caller,
 };
 use crate::{
-    import_error::{Error, done, reason_of},
+    import_error::{Error, again_if_head_moved, done, reason_of},
     read_commit::{Scope, SharedSignature, Trust, candidate, trust_of},
 };
 
@@ -75,7 +75,7 @@ pub(super) struct Importer {
     nudge: Arc<Notify>,
     /// The lock for proposing a new commit, because two proposals at once would conflict. A return
     /// to the last good commit takes no lock, so it never waits for a push; State refuses the
-    /// second of two conflicting proposals.
+    /// second of two conflicting proposals, and a new commit is then read again.
     pub(super) turn: tokio::sync::Mutex<()>,
     /// The numbers of restored objects.
     pub(super) drift: Arc<Drift>,
@@ -247,20 +247,30 @@ impl Importer {
         self.name == MAIN_SOURCE
     }
 
-    /// Returns the source to its last good commit; needs no remote. Returns whether that succeeded.
+    /// Returns the source to its last good commit; needs no remote. Returns whether the source has
+    /// left the bad commit.
     async fn go_back(&self, bad: &CommitId, good: &CommitId) -> bool {
-        let (source, ended) = (&self.name, self.take_again(bad, good).await);
-        match &ended {
+        let source = &self.name;
+        match self.take_again(bad, good).await {
             Ok(()) => tracing::warn!(event = "went back", source, failed = %bad, commit = %good),
+            Err(Error::Refused(Refusal::HeadMoved { .. })) => {
+                tracing::info!(event = "a newer commit came first", source, failed = %bad);
+            }
             Err(error) => {
                 tracing::warn!(event = "cannot go back", source, failed = %bad, commit = %good, %error);
+                return false;
             }
         }
-        ended.is_ok()
+        true
     }
 
     async fn take_again(&self, bad: &CommitId, good: &CommitId) -> Result<(), Error> {
         let view = self.store.view();
+        // The commands replace the head of this View, which is newer than that of the decision.
+        let found = view.head_of(&self.name).map(|head| head.commit.clone());
+        if found.as_ref() != Some(bad) {
+            return Err(Error::Refused(Refusal::HeadMoved { found }));
+        }
         let candidate = self.read(good, &view, clock::now(), Scope::Again).await?;
         if let Some(problem) = candidate.problems.first() {
             return Err(Error::Back(problem.to_string()));
@@ -292,6 +302,11 @@ impl Importer {
     }
 
     async fn take(&self, fetched: git::Fetched) -> Result<CommitId, Error> {
+        again_if_head_moved(|| self.take_once(&fetched)).await?;
+        Ok(fetched.tip)
+    }
+
+    async fn take_once(&self, fetched: &git::Fetched) -> Result<(), Error> {
         let view = self.store.view();
         let (source, relation) = (&self.name, fetched.relation);
         match lead::tip(&view, (source, &self.spec), &fetched.tip, clock::now()) {
@@ -302,7 +317,7 @@ impl Importer {
                 self.consider(&fetched.tip).await?;
             }
         }
-        Ok(fetched.tip)
+        Ok(())
     }
 
     /// Fetches from the remote.

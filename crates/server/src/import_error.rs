@@ -4,6 +4,10 @@ use model::Problem;
 use raft::ProposeError;
 use state::{Outcome, Refusal};
 
+/// Most attempts at one commit while the head of its source moves. A head goes back once for each
+/// commit that fails, but each unit of a source has its own.
+const ATTEMPTS_MAX: u32 = 5;
+
 /// The reason why the import gave no new head.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -55,4 +59,49 @@ pub(super) fn done(outcomes: Vec<Outcome>) -> Result<(), Error> {
         Outcome::Done(_) => Ok(()),
         Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
     })
+}
+
+/// Imports a commit, and again at once if the head moved meanwhile. That is not a failure of the
+/// source: a revert arrives just when the cluster returns to its last good commit.
+pub(super) async fn again_if_head_moved<F>(import: impl Fn() -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<(), Error>>,
+{
+    let mut attempts = 1;
+    loop {
+        match import().await {
+            Err(Error::Refused(refusal @ Refusal::HeadMoved { .. })) if attempts < ATTEMPTS_MAX => {
+                tracing::info!(event = "commit read again", why = %refusal);
+                attempts += 1;
+            }
+            ended => return ended,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// The attempts at a commit that State refuses so many times, and whether it is imported.
+    async fn attempts(refusal: &Refusal, times: u32) -> (u32, bool) {
+        let count = Cell::new(0);
+        let import = || async {
+            count.set(count.get() + 1);
+            if count.get() <= times { Err(Error::Refused(refusal.clone())) } else { Ok(()) }
+        };
+        let is_imported = again_if_head_moved(import).await.is_ok();
+        (count.get(), is_imported)
+    }
+
+    #[tokio::test]
+    async fn only_a_head_that_moved_is_a_reason_to_import_again_at_once() {
+        let moved = Refusal::HeadMoved { found: None };
+        assert_eq!(attempts(&moved, 0).await, (1, true));
+        assert_eq!(attempts(&moved, 1).await, (2, true));
+        assert_eq!(attempts(&moved, u32::MAX).await, (ATTEMPTS_MAX, false));
+        assert_eq!(attempts(&Refusal::Exhausted("no port".into()), 1).await, (1, false));
+    }
 }

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use super::{clock, import::Importer};
 use crate::{
-    import_error::{Error, done},
+    import_error::{Error, again_if_head_moved, done},
     read_commit::{Scope, SharedSignature, Trust, trust_of},
 };
 
@@ -140,6 +140,10 @@ impl Units {
     }
 
     async fn take(&self, tip: &CommitId) -> Result<(), Error> {
+        again_if_head_moved(|| self.take_once(tip)).await
+    }
+
+    async fn take_once(&self, tip: &CommitId) -> Result<(), Error> {
         let (view, name) = (self.view(), self.top.name.as_str());
         match lead::tip(&view, (name, &self.top.spec), tip, clock::now()) {
             lead::Tip::Known => return Ok(()),

@@ -34,7 +34,7 @@ use super::{
     import::{Importer, bases_of},
     rendered_commit::RenderedCommit,
 };
-use crate::import_error::Error;
+use crate::import_error::{Error, again_if_head_moved};
 
 pub(super) use queue::Queue;
 
@@ -138,7 +138,7 @@ impl Importer {
                     writer.pushed(end?);
                 }
                 WriteWork::Admit(commit) => {
-                    self.consider(&commit).await.map_err(unavailable)?;
+                    again_if_head_moved(|| self.consider(&commit)).await.map_err(unavailable)?;
                     shown_by = Instant::now() + Duration::from_secs(SHOWN_SECONDS_MAX);
                 }
                 WriteWork::Wait(late) => {
