@@ -54,7 +54,9 @@ fn a_remote_that_is_down_or_rewritten_holds_nothing_up() {
     });
 
     // The branch is deleted: the last good commit keeps running.
-    let before = w.ids(&[1], "shop/web");
+    let before = until("the old pods are gone", || {
+        Some(w.ids(&[1], "shop/web")).filter(|containers| containers.len() == 4)
+    });
     w.bare(&["update-ref", "-d", "refs/heads/main"]).unwrap();
     ready(&w, "False", "ReferenceMissing");
     assert_eq!(w.status(1).unwrap()["running"]["commit"], second);
