@@ -27,6 +27,9 @@ const DIAL_MAX: Duration = Duration::from_secs(5);
 /// The first and the longest pause between two rounds of connection attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
+/// What it means when a server closes the connection without a message.
+const REFUSED: &str = "the server refused the session; its log says why";
+
 /// A message from the session to the agent.
 #[derive(Debug)]
 pub enum News {
@@ -55,12 +58,16 @@ pub async fn run(
         }
         let Some(address) = next.pop_front() else { return };
         let config = tls.borrow_and_update().clone();
-        let session = session(config, &address, hello(), &news, &mut reports);
+        let mut open = false;
+        let session = session(config, &address, hello(), (&news, &mut reports), &mut open);
         let ended = tokio::select! {
             ended = session => ended,
             // The server must see the new certificate, and which CAs this node accepts.
             Ok(()) = tls.changed() => Ok(Some(address.clone())),
         };
+        if open {
+            pause = PAUSE.0;
+        }
         match ended {
             Ok(Some(leader)) if !leader.is_empty() => {
                 next.retain(|a| *a != leader);
@@ -99,13 +106,14 @@ impl From<io::Error> for SessionEnd {
     }
 }
 
-/// One session; returns the leader's address when the server does not lead.
+/// One session; returns the leader's address when the server does not lead. `open` is set once the
+/// server has taken the session.
 async fn session(
     config: Arc<ClientConfig>,
     address: &str,
     hello: Hello,
-    news: &mpsc::Sender<News>,
-    reports: &mut mpsc::Receiver<ToServer>,
+    (news, reports): (&mpsc::Sender<News>, &mut mpsc::Receiver<ToServer>),
+    open: &mut bool,
 ) -> Result<Option<String>, SessionEnd> {
     let stream = timeout(DIAL_MAX, trust::dial(config, address))
         .await
@@ -116,26 +124,25 @@ async fn session(
     let (tell, mut messages) = mpsc::channel(1);
     let listening = listen(&mut reader, tell);
     let talking = async {
-        // The first message shows whether this server leads.
-        let mut open = false;
         let mut beat = Instant::now() + HEARTBEAT;
         loop {
             tokio::select! {
                 message = messages.recv() => match message {
                     Some(ToAgent::Goodbye(leader)) => return Ok(Some(leader)),
+                    // The first message shows whether this server leads.
                     Some(message) => {
-                        if !open {
-                            open = true;
+                        if !std::mem::replace(open, true) {
                             tracing::info!(event = "session", server = address);
                             news.send(News::Open).await.map_err(|_| SessionEnd::Stopped)?;
                         }
                         let item = News::Message(Box::new(message));
                         news.send(item).await.map_err(|_| SessionEnd::Stopped)?;
                     }
-                    None => return Ok(None),
+                    None if *open => return Ok(None),
+                    None => return Err(io::Error::other(REFUSED).into()),
                 },
                 report = reports.recv() => match report {
-                    Some(report) if open => write_within(&mut writer, &report).await?,
+                    Some(report) if *open => write_within(&mut writer, &report).await?,
                     Some(_) => {}
                     None => return Err(SessionEnd::Stopped),
                 },
