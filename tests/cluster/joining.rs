@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    path::PathBuf,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -259,19 +260,36 @@ fn a_node_that_is_deleted_is_shut_out_until_it_joins_again() {
     let pki = w.server_dir(1).join("pki");
     let (cert, key) = (pki.join("admin.crt"), pki.join("admin.key"));
     let me = ["--cert", cert.to_str().unwrap(), "--key", key.to_str().unwrap()];
-    let url = format!("https://127.0.0.1:6443/api/v1/nodes/{}", w.host(2));
-    let (code, answer) = w.curl(1, &[&me[..], &["-X", "DELETE", &url]].concat());
-    assert_eq!(code, 200, "{answer}");
-
-    let log = w.server_dir(1).join("server.log");
-    until("the server refuses its session", || {
-        let log = fs::read_to_string(&log).unwrap();
-        log.lines().any(|l| l.contains("session ended") && l.contains("agent join")).then_some(())
-    });
-    assert!(!nodes(&w).contains(&w.host(2)), "{:?}", nodes(&w));
     let own = w.agent_dir(2).join("pki");
     let (cert, key) = (own.join("node.crt"), own.join("node.key"));
     let node = ["--cert", cert.to_str().unwrap(), "--key", key.to_str().unwrap()];
+    let nodes_url = format!("https://{}/api/v1/nodes", w.api(1));
+    let own_node = format!("{nodes_url}?watch=1&fieldSelector=metadata.name={}", w.host(2));
+    let mut watch = w.inside(2, &[&["curl", "-sfkN", &own_node], &node[..]].concat());
+    let seen = fs::File::create(w.path("watch")).unwrap();
+    let mut watch = watch.stdout(seen).spawn().unwrap();
+    let has = |path: PathBuf, words: &str| {
+        until(words, || fs::read_to_string(&path).unwrap().contains(words).then_some(()));
+    };
+    has(w.path("watch"), "ADDED");
+
+    // Its connections end, also those on which it says nothing.
+    let pid = w.agent_dir(2).join("agent.pid");
+    w.signal(2, &pid, "-STOP");
+    let url = format!("{nodes_url}/{}", w.host(2));
+    let (code, answer) = w.curl(1, &[&me[..], &["-X", "DELETE", &url]].concat());
+    assert_eq!(code, 200, "{answer}");
+    until("the watch ends", || watch.try_wait().unwrap());
+    let log = w.server_dir(1).join("server.log");
+    until("the session ends", || {
+        let log = fs::read_to_string(&log).unwrap();
+        (log.matches("connection of a deleted node closed").count() >= 2).then_some(())
+    });
+
+    w.signal(2, &pid, "-CONT");
+    has(log, "no certificate: run `mainstay agent join`");
+    has(w.agent_dir(2).join("agent.log"), "the server refused the session");
+    assert!(!nodes(&w).contains(&w.host(2)), "{:?}", nodes(&w));
     let renew = format!("https://{}:6443/mainstay/v1/renew", World::address(1));
     let body = ["-H", "content-type: application/json", "-d", r#"{"csr": "x"}"#, &renew];
     let (code, answer) = w.curl(2, &[&node[..], &body].concat());

@@ -22,8 +22,10 @@ use plan::{
     cluster::namesake::{self, Namesakes},
     survivors::awaited,
 };
+use policy::deleted_nodes::is_shut_out;
 use raft::{ProposeError, Role};
 use report::Sample;
+use state::{Outcome, Refusal};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf},
     sync::{mpsc, watch},
@@ -40,6 +42,9 @@ const SILENCE_SECONDS_MAX: u64 = 40;
 /// Most messages of one agent that wait to be proposed; the server reads no further messages until
 /// there is room.
 const BACKLOG_MAX: usize = 64;
+
+/// The reason why a peer gets no session whose certificate is missing, or counts no longer.
+const NO_CERTIFICATE: &str = "no certificate: run `mainstay agent join`";
 
 /// The numbers of survivors that were kept and removed since this server started.
 #[derive(Debug, Default)]
@@ -81,6 +86,9 @@ pub(super) enum Error {
     /// The agent's report could not be proposed.
     #[error("report")]
     Propose(#[from] ProposeError),
+    /// State did not take the node.
+    #[error("its hello was refused")]
+    Hello(#[source] Refusal),
     /// The agent was silent for too long.
     #[error("silent for {SILENCE_SECONDS_MAX} s")]
     Silent,
@@ -185,13 +193,13 @@ impl Dispatch {
         let Some(ToServer::Hello(hello)) = hello else {
             return Err(Error::Protocol("the first message was no hello".into()));
         };
-        check_identity(&hello, peer)?;
+        let peer = check_identity(&hello, peer)?;
         let node = hello.node.clone();
         let number = self.register(&node);
         self.roots.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone(), roots);
         tracing::info!(event = "session", %node, version = hello.version);
         let result = async {
-            let session = self.greet(hello).await?;
+            let session = self.greet(hello, &peer).await?;
             self.converse(session, number, reader, writer).await
         };
         let result = result.await;
@@ -200,15 +208,18 @@ impl Dispatch {
     }
 
     /// Brings the node of a new session into State.
-    async fn greet(&self, hello: Hello) -> Result<Session, Error> {
+    async fn greet(&self, hello: Hello, peer: &Identity) -> Result<Session, Error> {
         self.tell_namesakes(&hello).await?;
         let view = self.store.view();
-        let session = Session::new(&hello, &view, self.return_seconds);
-        let commands = lead::greeting(&view, hello);
-        if !commands.is_empty() {
-            self.store.propose(commands).await?;
+        // The node may have been deleted since the handshake, and the hello would create it again.
+        if is_shut_out(&view, &peer.user, peer.issued_at) {
+            return Err(Error::Protocol(NO_CERTIFICATE.into()));
         }
-        Ok(session)
+        let session = Session::new(&hello, &view, self.return_seconds);
+        match self.store.propose(lead::greeting(&view, hello)).await?.pop() {
+            Some(Outcome::Refused(refusal)) => Err(Error::Hello(refusal)),
+            _ => Ok(session),
+        }
     }
 
     /// The leader's address; empty without a leader.
@@ -392,16 +403,16 @@ async fn until_follower(roles: &mut watch::Receiver<Role>) {
     while roles.borrow_and_update().is_leader && roles.changed().await.is_ok() {}
 }
 
-fn check_identity(hello: &Hello, peer: Option<Identity>) -> Result<(), Error> {
+fn check_identity(hello: &Hello, peer: Option<Identity>) -> Result<Identity, Error> {
     let wanted = format!("system:node:{}", hello.node);
     match peer {
         Some(peer) if peer.user == wanted && peer.groups.iter().any(|g| g == "system:nodes") => {
-            Ok(())
+            Ok(peer)
         }
         Some(peer) => {
             Err(Error::Protocol(format!("{} may not speak for node {}", peer.user, hello.node)))
         }
-        None => Err(Error::Protocol("no certificate: run `mainstay agent join`".into())),
+        None => Err(Error::Protocol(NO_CERTIFICATE.into())),
     }
 }
 

@@ -27,6 +27,7 @@ use hyper_util::{
 };
 use policy::deleted_nodes::is_shut_out;
 use rustls::ServerConfig;
+use state::View;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::{TcpListener, TcpStream},
@@ -135,6 +136,7 @@ async fn connection(
     if let Some(peer) = &peer {
         services.latecomers.note(peer, &services.keys.borrow());
     }
+    let shut_out = until_shut_out(services.store.views(), peer.clone());
     let served = async {
         match alpn.as_deref() {
             Some(ALPN_AGENT) => agent(services, stream, peer, from).await,
@@ -147,8 +149,20 @@ async fn connection(
     };
     tokio::select! {
         () = stop.cancelled() => {}
+        () = shut_out => {}
         () = served => {}
     }
+}
+
+/// Ends when the peer is a node and gets shut out: its session and its watches must not go on.
+async fn until_shut_out(mut views: watch::Receiver<View>, peer: Option<Identity>) {
+    if let Some(node) = peer.filter(is_node) {
+        let is_out = |view: &View| is_shut_out(view, &node.user, node.issued_at);
+        if views.wait_for(is_out).await.is_ok() {
+            return tracing::info!(event = "connection of a deleted node closed", user = node.user);
+        }
+    }
+    std::future::pending().await
 }
 
 fn facts(stream: &TlsStream<TcpStream>) -> (Option<Vec<u8>>, Option<Identity>) {
@@ -157,11 +171,14 @@ fn facts(stream: &TlsStream<TcpStream>) -> (Option<Vec<u8>>, Option<Identity>) {
     (connection.alpn_protocol().map(<[u8]>::to_vec), certificate.and_then(trust::identity))
 }
 
+fn is_node(peer: &Identity) -> bool {
+    peer.user.starts_with("system:node:")
+}
+
 /// Whether a peer's certificate counts: a node that was deleted since is shut out, and is then
 /// served as somebody without a certificate.
 fn is_trusted(store: &Store, peer: &Identity) -> bool {
-    let is_node = peer.user.starts_with("system:node:");
-    let is_out = is_node && is_shut_out(&store.view(), &peer.user, peer.issued_at);
+    let is_out = is_node(peer) && is_shut_out(&store.view(), &peer.user, peer.issued_at);
     if is_out {
         tracing::info!(event = "shut out", user = peer.user, issued_at = %peer.issued_at);
     }
@@ -338,7 +355,7 @@ fn service(
 > + Clone {
     service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(from));
-        // A connection may outlive its node.
+        // A request may come between the deletion of its node and the end of the connection.
         if let Some(Identity { user, groups, .. }) = peer.clone().filter(|p| is_trusted(&store, p))
         {
             request.extensions_mut().insert(Peer { user, groups });

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use fixture::{Cluster, key};
 use model::{
-    Object, Revision, Timestamp,
+    Object, RequestId, Revision, Timestamp,
     session::{Hello, Survivor, ToAgent, ToServer},
 };
 use serde_json::json;
+use state::{Command, Draft, LOG_VERSION, Op, Outcome, Refusal};
 
 use super::drive::{clocks, n1, settle};
 use crate::{Agents, Driver, Reply, Session, SessionWork, greeting, reply};
@@ -70,17 +71,61 @@ fn an_agent_with_survivors_waits_until_the_controllers_have_decided() {
     assert!(driver.has_news(&agents), "the survivors are gone");
 }
 
+fn delete_node(cluster: &mut Cluster) {
+    let gone = Op::Delete { key: key("Node//n1"), uid: String::new(), grace_seconds: None };
+    cluster.run(Command::Write(vec![gone]));
+}
+
 #[test]
 fn an_agent_whose_node_is_gone_says_hello_again() {
     let mut cluster = Cluster::empty();
     let beat = || ToServer::Heartbeat(Timestamp(7));
     let answer = |cluster: &Cluster| reply(cluster.state.view(), &n1(), beat());
     assert!(matches!(answer(&cluster), Reply::Send(ToAgent::Heard(Timestamp(7)))));
-    let node = key("Node//n1");
-    let gone = state::Op::Delete { key: node, uid: String::new(), grace_seconds: None };
-    cluster.run(state::Command::Write(vec![gone]));
+    delete_node(&mut cluster);
     assert!(matches!(answer(&cluster), Reply::End(_)));
     let commands = greeting(cluster.state.view(), hello("test"));
     commands.into_iter().for_each(|command| cluster.run(command));
     assert!(matches!(answer(&cluster), Reply::Send(_)));
+}
+
+/// A hello with a label that the node lacks.
+fn hello_from_a_zone() -> Hello {
+    Hello { labels: [("zone".to_owned(), "a".to_owned())].into(), ..hello("test") }
+}
+
+/// Must not happen: a user deletes a node while a report of its agent is on the way to the log, and
+/// the report creates the node again.
+#[test]
+fn a_report_that_is_applied_after_the_deletion_of_its_node_is_refused() {
+    let view = Cluster::empty().state.view().clone();
+    let Reply::Propose(status) = reply(&view, &n1(), ToServer::Node(Box::default())) else {
+        panic!("a status is proposed");
+    };
+    for commands in
+        [vec![status], greeting(&view, hello("test")), greeting(&view, hello_from_a_zone())]
+    {
+        for format in 1..=LOG_VERSION {
+            let mut cluster = Cluster::empty();
+            let entry =
+                Draft::new(commands.clone()).entry(&view, RequestId(99), Timestamp(9), format);
+            delete_node(&mut cluster);
+            let refusal = Refusal::NotFound(key("Node//n1"));
+            assert_eq!(cluster.state.apply(entry), [Outcome::Refused(refusal)], "{commands:?}");
+        }
+    }
+}
+
+#[test]
+fn a_hello_sets_its_labels_and_the_status_and_leaves_the_rest() {
+    let mut cluster = Cluster::empty();
+    let node = |cluster: &Cluster| cluster.state.view().object(&key("Node//n1")).unwrap().value();
+    let before = node(&cluster);
+    let commands = greeting(cluster.state.view(), hello_from_a_zone());
+    commands.into_iter().for_each(|command| cluster.run(command));
+    let after = node(&cluster);
+    assert_eq!(after["metadata"]["labels"], json!({ "kubernetes.io/hostname": "n1", "zone": "a" }));
+    assert_eq!(after["status"], json!({}));
+    assert_eq!(after["spec"], before["spec"]);
+    assert_eq!(after["metadata"]["uid"], before["metadata"]["uid"]);
 }

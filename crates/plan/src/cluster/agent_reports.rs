@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use k8s_openapi::api::core::v1::{Node, NodeStatus};
 use model::{
-    Key, Labels, NodeName,
+    Key, Labels, NodeName, Object,
     session::{ObservedEvent, ToServer},
 };
-use state::{Command, NewEvent, Op, View};
+use serde_json::{Value, json};
+use state::{Command, Expect, NewEvent, Op, Part, View};
 
 use super::static_pod;
 
@@ -36,22 +37,25 @@ pub fn answering(
 /// The command for a message of a node's agent; `None` for messages that are not written to the log
 /// (heartbeats, generations, survivors).
 pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Command> {
+    let live = view.object(&Key::of::<Node>("", node.as_str()));
     let status = |reported: NodeStatus| {
-        let live = view.get::<Node>("", node.as_str()).and_then(|node| node.status.as_ref());
+        let live = live.and_then(|live| live.view::<Node>()?.status.as_ref());
         serde_json::to_value(with_extended_resources(reported, live)).unwrap_or_default()
     };
+    let live = live.filter(|live| live.view::<Node>().is_some_and(state::has_agent));
     let node = node.clone();
     match message {
         ToServer::Hello(hello) => {
-            let status = status(*hello.status);
-            let (labels, pod_range) = (hello.labels, hello.pod_range);
-            Some(Command::ObserveNode { node, labels, status, pod_range, merged: None })
+            let (labels, status, pod_range) =
+                (hello.labels, status(*hello.status), hello.pod_range);
+            match live {
+                Some(live) => update_node(live, labels, status),
+                None => {
+                    Some(Command::ObserveNode { node, labels, status, pod_range, merged: None })
+                }
+            }
         }
-        ToServer::Node(reported) => {
-            let status = status(*reported);
-            let (labels, pod_range) = (Labels::new(), String::new());
-            Some(Command::ObserveNode { node, labels, status, pod_range, merged: None })
-        }
+        ToServer::Node(reported) => update_node(live?, Labels::new(), status(*reported)),
         ToServer::Pods(pods) => {
             let pods = pods.into_iter().map(Into::into).collect();
             Some(Command::Observe { node, pods })
@@ -60,6 +64,27 @@ pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Comman
         ToServer::StaticPods(pods) => static_pod::mirrors(view, &node, &pods),
         ToServer::Heartbeat(_) | ToServer::Programmed(_) | ToServer::Survivors(_) => None,
     }
+}
+
+/// The command that sets labels and the status of a node. Unlike [`Command::ObserveNode`], it is
+/// refused when the node was deleted meanwhile.
+fn update_node(live: &Object, labels: Labels, status: Value) -> Option<Command> {
+    let mut value = live.value();
+    let has = |(name, label): (&String, &String)| value["metadata"]["labels"][name] == *label;
+    let (expect, part) = if labels.iter().all(has) {
+        value =
+            json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": live.key().name } });
+        (Expect::Any, Part::Status)
+    } else {
+        for (name, label) in labels {
+            value["metadata"]["labels"][name] = label.into();
+        }
+        (Expect::At(live.revision()), Part::Whole)
+    };
+    value["status"] = status;
+    // This cannot fail: the kind and the name are those of an object of State.
+    let object = Object::from_value(&value).ok()?;
+    Some(Command::Write(vec![Op::Put { object, expect, part }]))
 }
 
 /// The status that an agent reports, with the extended resources that users and device programs
