@@ -1,6 +1,8 @@
 //! The cluster reverts a failed rollout while people delete objects.
 
-use std::fmt::Write;
+use std::{fmt::Write, fs};
+
+use serde_json::json;
 
 use crate::world::{World, kubectls};
 
@@ -56,4 +58,36 @@ fn a_revert_is_admitted_whatever_was_deleted_before_it() {
     assert!(kubectl(&["get", "deployment", "bad"]).is_err());
     let left = kubectl(&["get", "cm", "-o", "name"]).unwrap();
     assert!(!left.contains("/c1"), "{left}");
+}
+
+/// What must not happen: the parts of the revert and those of the return to the last good commit
+/// take turns in the log, so that State refuses both and the failed commit runs on.
+#[test]
+fn a_large_revert_and_a_large_return_do_not_break_each_other() {
+    let world = World::up(1);
+    let write_maps = |letter: &str| {
+        for n in 1..=12 {
+            let map = json!({
+                "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": format!("c{n}") },
+                "data": { "a": letter.repeat(300_000) },
+            });
+            fs::write(world.work().join(format!("c{n}.json")), map.to_string()).unwrap();
+        }
+    };
+    let wait = || {
+        let tip = world.git(&["rev-parse", "main"]);
+        let waited = world.asks(&["wait", "--commit", tip.trim(), "--timeout", "100s"]);
+        assert!(waited.status.success(), "{waited:?}");
+    };
+    write_maps("a");
+    world.pushes("bad.yaml", "");
+    wait();
+    write_maps("b");
+    world.pushes("bad.yaml", &BAD.replace("Seconds: 20", "Seconds: 1"));
+    world.until("it is reverted", || {
+        world.git(&["log", "--format=%B"]).contains("Mainstay-Reverts")
+    });
+    wait();
+    let log = world.stop(0);
+    assert!(!log.contains("cannot go back") && !log.contains("look failed"), "{log}");
 }

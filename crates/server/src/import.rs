@@ -73,10 +73,12 @@ pub(super) struct Importer {
     /// The last commit that was read.
     pub(super) known: Arc<Mutex<Option<RenderedCommit>>>,
     nudge: Arc<Notify>,
-    /// The lock for proposing a new commit, because two proposals at once would conflict. A return
-    /// to the last good commit takes no lock, so it never waits for a push; State refuses the
-    /// second of two conflicting proposals, and a new commit is then read again.
+    /// The lock for making, reading and proposing a new commit. A return to the last good commit
+    /// does not take it, so it never waits for a push.
     pub(super) turn: tokio::sync::Mutex<()>,
+    /// Held from the first entry of a commit or a return to its last: State refuses both of two
+    /// whose entries alternate. The second then finds that the head has moved.
+    entries: tokio::sync::Mutex<()>,
     /// The numbers of restored objects.
     pub(super) drift: Arc<Drift>,
     /// The writes that wait for their turn.
@@ -95,7 +97,7 @@ impl Importer {
     ) -> Self {
         let name = name.to_owned();
         let (known, nudge, keys) = (Arc::default(), Arc::default(), Arc::new(keys));
-        let turn = tokio::sync::Mutex::default();
+        let (turn, entries) = Default::default();
         let writes = super::commit::Queue::default();
         let (stats, keyring, drift) = (Arc::default(), Arc::default(), Arc::default());
         let return_seconds = Timing::default().node_return_seconds;
@@ -111,6 +113,7 @@ impl Importer {
             known,
             nudge,
             turn,
+            entries,
             drift,
             writes,
             stats,
@@ -275,6 +278,7 @@ impl Importer {
         if let Some(problem) = candidate.problems.first() {
             return Err(Error::Back(problem.to_string()));
         }
+        let _entries = self.entries.lock().await;
         for command in intake::go_back(&view, &candidate, bad)? {
             done(self.store.propose(vec![command]).await?)?;
         }
@@ -357,6 +361,7 @@ impl Importer {
         let patience = Patience::new(clock::now(), self.return_seconds);
         let nodes = before.await_nodes(&self.store.view(), patience);
         let mut admission = Admission::new(view, candidate, nodes);
+        let mut entries = None;
         while let Some(work) = admission.next(clock::now())? {
             match work {
                 AdmissionWork::Review => {
@@ -372,6 +377,9 @@ impl Importer {
                     admission.refuse(objections);
                 }
                 AdmissionWork::Propose(commands) => {
+                    if entries.is_none() {
+                        entries = Some(self.entries.lock().await);
+                    }
                     let outcomes = self.store.propose(commands).await?;
                     let ended = admission.ended(outcomes, |problems| self.explained(problems));
                     ended.map_err(Error::Refused)?;
