@@ -285,6 +285,7 @@ fn a_node_that_is_deleted_is_shut_out_until_it_joins_again() {
         let log = fs::read_to_string(&log).unwrap();
         (log.matches("connection of a deleted node closed").count() >= 2).then_some(())
     });
+    until("no session counts", || (w.metric(1, "mainstay_agents_connected")? == 0.0).then_some(()));
 
     w.signal(2, &pid, "-CONT");
     has(log, "no certificate: run `mainstay agent join`");

@@ -74,6 +74,20 @@ pub(super) struct Dispatch {
     stop: CancellationToken,
 }
 
+/// A session counts as its node's current one until this is dropped, also when the listener cuts
+/// the session off.
+struct Registration<'a> {
+    dispatch: &'a Dispatch,
+    node: NodeName,
+    number: u64,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.dispatch.forget(&self.node, self.number);
+    }
+}
+
 /// The reason why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -195,16 +209,11 @@ impl Dispatch {
         };
         let peer = check_identity(&hello, peer)?;
         let node = hello.node.clone();
-        let number = self.register(&node);
+        let registration = self.register(&node);
         self.roots.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone(), roots);
         tracing::info!(event = "session", %node, version = hello.version);
-        let result = async {
-            let session = self.greet(hello, &peer).await?;
-            self.converse(session, number, reader, writer).await
-        };
-        let result = result.await;
-        self.forget(&node, number);
-        result
+        let session = self.greet(hello, &peer).await?;
+        self.converse(session, registration.number, reader, writer).await
     }
 
     /// Brings the node of a new session into State.
@@ -229,7 +238,7 @@ impl Dispatch {
     }
 
     /// Starts a new session of a node and ends the earlier one.
-    fn register(&self, node: &NodeName) -> u64 {
+    fn register(&self, node: &NodeName) -> Registration<'_> {
         let mut session = 0;
         self.current.send_modify(|all| {
             session =
@@ -237,7 +246,7 @@ impl Dispatch {
             all.insert(node.clone(), session);
         });
         self.agents.send_modify(|agents| agents.begin(node, clock::both().uptime));
-        session
+        Registration { dispatch: self, node: node.clone(), number: session }
     }
 
     /// Removes a session, unless the node has a later one.
