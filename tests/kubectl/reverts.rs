@@ -1,4 +1,4 @@
-//! The cluster reverts a failed rollout while people delete objects.
+//! The cluster reverts a failed rollout while other changes go into the log.
 
 use std::{fmt::Write, fs};
 

@@ -74,8 +74,8 @@ pub(super) struct Dispatch {
     stop: CancellationToken,
 }
 
-/// A session counts as its node's current one until this is dropped, also when the listener cuts
-/// the session off.
+/// Marks a session as the current one of its node. Dropping it removes the mark, so a session that
+/// the listener cuts off is forgotten too.
 struct Registration<'a> {
     dispatch: &'a Dispatch,
     node: NodeName,

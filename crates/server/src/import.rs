@@ -76,8 +76,8 @@ pub(super) struct Importer {
     /// The lock for making, reading and proposing a new commit. A return to the last good commit
     /// does not take it, so it never waits for a push.
     pub(super) turn: tokio::sync::Mutex<()>,
-    /// Held from the first entry of a commit or a return to its last: State refuses both of two
-    /// whose entries alternate. The second then finds that the head has moved.
+    /// The lock for writing all entries of a commit, or of a return. Without it, the entries of the
+    /// two could alternate in the log, and State would refuse both.
     entries: tokio::sync::Mutex<()>,
     /// The numbers of restored objects.
     pub(super) drift: Arc<Drift>,

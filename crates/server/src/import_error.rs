@@ -1,4 +1,4 @@
-//! The errors of importing commits from a repository.
+//! The errors of importing commits from a repository, and which of them is worth another attempt.
 
 use model::Problem;
 use raft::ProposeError;
