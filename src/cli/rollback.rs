@@ -5,24 +5,60 @@ use super::{
     client::{Client, quoted},
     output,
 };
-use crate::api::talk::RollbackReport;
+use crate::{api::talk::RollbackReport, report::plan_text};
 
-/// Go back to the last healthy commit, or to a given commit
+/// Roll back to the last commit whose rollout succeeded, or to a given commit
 #[derive(clap::Args, Debug)]
 pub(super) struct Verb {
-    /// Commit to go back to; the last healthy commit when absent
+    /// Commit to roll back to; by default the last one whose rollout succeeded
     revision: Option<String>,
+    /// Show the target and the changes, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     common: Common,
 }
 
 pub(super) async fn run(verb: &Verb) -> Result<(), Error> {
-    let path = match &verb.revision {
-        Some(revision) => format!("/mainstay/v1/rollback?revision={}", quoted(revision)),
-        None => "/mainstay/v1/rollback".to_owned(),
+    let client = Client::find(&verb.common)?;
+    let revision =
+        verb.revision.as_deref().map(|revision| format!("&revision={}", quoted(revision)));
+    let path = |head: &str| {
+        format!("/mainstay/v1/rollback?head={head}{}", revision.as_deref().unwrap_or_default())
     };
-    let report: RollbackReport = Client::find(&verb.common)?.post(&path).await?;
+    let preview: RollbackReport = client.get(&path("")).await?;
+    let is_rejected = preview.plan.as_ref().is_some_and(|plan| !plan.problems.is_empty());
+    if verb.dry_run {
+        output::print(verb.common.output, &preview, preview_text)?;
+    } else {
+        output::say(preview_text(&preview).trim_end());
+    }
+    if is_rejected {
+        return Err(Error::no("the rollback would be rejected, and nothing was changed"));
+    }
+    if verb.dry_run {
+        return Ok(());
+    }
+    let report = match preview.nothing_to_do {
+        Some(_) => preview,
+        None => client.post(&path(&preview.commit)).await?,
+    };
     output::print(verb.common.output, &report, |report| format!("{}\n", report.commit))?;
-    output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));
+    if report.nothing_to_do.is_none() {
+        let state = if report.unpushed { "applied, and not pushed yet" } else { "pushed" };
+        output::say(&format!("{state}; follow it with: mainstay wait --commit {}", report.commit));
+    }
     Ok(())
+}
+
+/// The target and the changes of a rollback.
+fn preview_text(report: &RollbackReport) -> String {
+    if let Some(why) = &report.nothing_to_do {
+        return format!("nothing to roll back: {why}\n");
+    }
+    let Some((target, plan)) = report.target.as_ref().zip(report.plan.as_ref()) else {
+        return format!("{}\n", report.notice.as_deref().unwrap_or_default());
+    };
+    let subject = report.subject.as_deref().unwrap_or_default();
+    format!("target: {target}\ncommit: {subject}\n{}", plan_text(plan))
 }

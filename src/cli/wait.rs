@@ -34,6 +34,9 @@ pub(super) struct Verb {
     /// Source that the commit belongs to
     #[arg(long, default_value = MAIN_SOURCE)]
     source: String,
+    /// Wait only for the workloads and hooks that the commit changed
+    #[arg(long)]
+    rollout: bool,
     /// Longest time to wait: 60s, 5m
     #[arg(long, default_value = "60s", value_parser = duration)]
     timeout: Duration,
@@ -48,7 +51,7 @@ pub(super) async fn run(verb: &Verb) -> Result<(), Error> {
     })?;
     let client = Client::find(&verb.common)?;
     let progress = Progress::begin(&format!("waiting for {}", commit.short()));
-    let report = until(&client, (&commit, &verb.source), verb.timeout, &progress).await;
+    let report = until(&client, &commit, verb, &progress).await;
     drop(progress);
     let report = report?;
     output::print(verb.common.output, &report, text::wait)?;
@@ -66,11 +69,12 @@ pub(super) async fn run(verb: &Verb) -> Result<(), Error> {
 /// because a server stops is sent again.
 async fn until(
     client: &Client,
-    (commit, source): (&CommitId, &str),
-    timeout: Duration,
+    commit: &CommitId,
+    verb: &Verb,
     progress: &Progress,
 ) -> Result<WaitReport, Error> {
-    let end = Instant::now() + timeout;
+    let Verb { source, timeout, rollout, .. } = verb;
+    let end = Instant::now() + *timeout;
     let mut retry = tokio::time::interval(RETRY_EVERY);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -79,7 +83,7 @@ async fn until(
         let longest = if progress.is_shown() { SHOWN_STEP_SECONDS_MAX } else { STEP_SECONDS_MAX };
         let step = (left as u64).min(longest);
         let path = format!("/mainstay/v1/commits/{commit}/wait?timeoutSeconds={step}");
-        let path = format!("{path}&source={}", quoted(source));
+        let path = format!("{path}&rollout={rollout}&source={}", quoted(source));
         let report: Result<WaitReport, Error> =
             client.ask(Method::GET, &path, step + SLACK_SECONDS).await;
         let over = Instant::now() >= end;

@@ -189,7 +189,7 @@ fn failure(view: &View, key: &Key, why: CommitFailure) -> Failure {
         CommitFailure::Refused(problems) => {
             Failure::invalid(format!("{key} cannot be adopted as it is"), problems)
         }
-        CommitFailure::Forbidden(text) => {
+        CommitFailure::Forbidden(text) | CommitFailure::OverQuota(text) => {
             Failure::forbidden(format!("{key} cannot be adopted: {text}"))
         }
         CommitFailure::Unavailable(text) => {

@@ -119,7 +119,7 @@ fn failure(name: &str, why: CommitFailure) -> Failure {
         CommitFailure::Refused(problems) => {
             Failure::invalid("the freeze cannot be committed", problems)
         }
-        CommitFailure::Forbidden(text) => Failure::forbidden(text),
+        CommitFailure::Forbidden(text) | CommitFailure::OverQuota(text) => Failure::forbidden(text),
         CommitFailure::Unavailable(text) => Failure::unavailable(text),
     }
 }

@@ -95,6 +95,7 @@ pub use policy::join_token::is_same;
 pub use request::{RequestInfo, ResourceInfo};
 pub use resources::{Draft, NO_KEY, WriteRequest, Writes};
 pub use streams::connect_to_service;
+pub use talk::RollbackRequest;
 pub use top::usage;
 
 use model::{CommitId, CommitName, NodeName, Object, Timestamp};
@@ -174,13 +175,11 @@ pub trait Backend: WebhookCaller + 'static {
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>>;
 
-    /// Pushes a commit that restores the files of `revision`, or reverts the head when `revision`
-    /// is absent. The author is `who`. Returns the commit's id.
+    /// Previews or performs a rollback of the main source.
     fn rollback(
         &self,
-        revision: Option<String>,
-        who: Peer,
-    ) -> BoxFuture<'_, Result<CommitId, Failure>>;
+        request: RollbackRequest,
+    ) -> BoxFuture<'_, Result<talk::RollbackReport, Failure>>;
 
     /// Brings a revision into the desired branch: fast-forward if possible, otherwise by a merge
     /// whose author is `who`. Returns the newest commit of the branch.

@@ -7,7 +7,7 @@ use axum::{
     Json, Router,
     body::Bytes,
     extract::{ConnectInfo, DefaultBodyLimit, Extension, FromRequest, Path, Query, Request, State},
-    http::header,
+    http::{Method, header},
     middleware,
     response::{IntoResponse, Response},
     routing::{get, post},
@@ -41,11 +41,43 @@ pub const PUSH_BYTES_MAX: usize = 65 << 20;
 pub const POD_HEADER: &str = "mainstay-pod";
 
 /// The answer to a rollback or a promotion.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RollbackReport {
-    /// The full id of the commit that is on the branch by now.
+    /// The full id of the new commit; of the running commit when none was made.
     pub commit: String,
+    /// The full id of the commit whose files the rollback restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The first line of the rollback's commit message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// The changes that the rollback makes in the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<PlanReport>,
+    /// The reason why there is nothing to roll back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nothing_to_do: Option<String>,
+    /// What happens instead of a new commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
+    /// Whether the commit runs and is not pushed yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unpushed: bool,
+}
+
+/// A rollback that a person asks for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackRequest {
+    /// The commit to return to; by default the last one whose rollout succeeded.
+    pub revision: Option<String>,
+    /// The running commit for which the person saw the preview; with another one, nothing happens.
+    pub head: Option<String>,
+    /// Whether only the preview is wanted.
+    pub dry_run: bool,
+    /// The name of the person.
+    pub user: String,
 }
 
 /// One invariant that does not hold.
@@ -72,7 +104,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/mainstay/v1/receive", post(receive).layer(DefaultBodyLimit::max(PUSH_BYTES_MAX)))
         .route("/mainstay/v1/diff", post(diff).layer(DefaultBodyLimit::max(PUSH_BYTES_MAX)))
         .route("/mainstay/v1/why", get(why))
-        .route("/mainstay/v1/rollback", post(rollback))
+        .route("/mainstay/v1/rollback", get(rollback).post(rollback))
         .route("/mainstay/v1/promote", post(promote))
         .route("/mainstay/v1/approve", post(approve))
         .route("/mainstay/v1/tree", get(tree))
@@ -169,6 +201,9 @@ struct WaitQuery {
     timeout_seconds: u64,
     #[serde(default = "main_source")]
     source: String,
+    /// Whether only the rollout of the commit counts.
+    #[serde(default)]
+    rollout: bool,
 }
 
 async fn wait(
@@ -183,8 +218,12 @@ async fn wait(
         let mut views = api.backend.views();
         loop {
             let view = views.borrow_and_update().clone();
-            let follows = follows(&api, &view, &commit).await;
-            last = report::wait_on(&view, &commit, follows);
+            last = if query.rollout {
+                let carrier = admitted_with(&api, &view, &commit).await;
+                report::wait_on_rollout(&view, &commit, carrier.as_ref())
+            } else {
+                report::wait_on(&view, &commit, follows(&api, &view, &commit).await)
+            };
             if last.outcome != WaitOutcome::Pending || views.changed().await.is_err() {
                 return;
             }
@@ -195,7 +234,9 @@ async fn wait(
     // once.
     let over = tokio::time::timeout(limit, waiting).await.is_err();
     tracing::debug!(%commit, over, outcome = ?last.outcome, "wait answered");
-    if last.commit.is_empty() {
+    if last.commit.is_empty() && query.rollout {
+        last = report::wait_on_rollout(&api.view(), &commit, None);
+    } else if last.commit.is_empty() {
         last = report::wait_on(&api.view(), &commit, false);
     }
     Ok(Json(last))
@@ -206,6 +247,26 @@ async fn follows(api: &Api, view: &View, commit: &CommitName) -> bool {
     let Some(head) = view.head_of(&commit.source) else { return false };
     let head = CommitName::new(&commit.source, &head.commit);
     view.commit(commit).is_none() && api.backend.contains(head, commit.id.clone()).await
+}
+
+/// The commit that brought `commit` into the cluster, when that was not admitted on its own: the
+/// oldest of the admitted commits that contain it.
+async fn admitted_with(api: &Api, view: &View, commit: &CommitName) -> Option<CommitName> {
+    if view.commit(commit).is_some_and(|known| known.status.timings.admitted_at.is_some()) {
+        return None;
+    }
+    let admitted = view.commits_of(&commit.source);
+    let admitted = admitted.filter_map(|(name, _, c)| Some((c.status.timings.admitted_at?, name)));
+    let mut admitted: Vec<(i64, CommitName)> = admitted.collect();
+    admitted.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+    let mut oldest = None;
+    for (_, name) in admitted {
+        if !api.backend.contains(name.clone(), commit.id.clone()).await {
+            break;
+        }
+        oldest = Some(name);
+    }
+    oldest
 }
 
 #[derive(Deserialize)]
@@ -287,15 +348,19 @@ async fn diff(
 #[derive(Deserialize)]
 struct RollbackQuery {
     revision: Option<String>,
+    head: Option<String>,
 }
 
+/// `POST` rolls back; `GET` shows what that would do.
 async fn rollback(
     State(api): State<Api>,
     Extension(peer): Extension<Peer>,
-    Query(query): Query<RollbackQuery>,
+    method: Method,
+    Query(RollbackQuery { revision, head }): Query<RollbackQuery>,
 ) -> Result<Json<RollbackReport>, Failure> {
-    let commit = api.backend.rollback(query.revision, peer).await?;
-    Ok(Json(RollbackReport { commit: commit.to_string() }))
+    let dry_run = method != Method::POST;
+    let request = RollbackRequest { revision, head, dry_run, user: peer.user };
+    api.backend.rollback(request).await.map(Json)
 }
 
 #[derive(Deserialize)]
@@ -309,7 +374,7 @@ async fn promote(
     Query(query): Query<PromoteQuery>,
 ) -> Result<Json<RollbackReport>, Failure> {
     let commit = api.backend.promote(query.revision, peer).await?;
-    Ok(Json(RollbackReport { commit: commit.to_string() }))
+    Ok(Json(RollbackReport { commit: commit.to_string(), ..RollbackReport::default() }))
 }
 
 #[derive(Deserialize)]
@@ -330,7 +395,7 @@ async fn approve(
         ));
     }
     let commit = api.backend.approve(full_id(&query.revision)?, reason, peer).await?;
-    Ok(Json(RollbackReport { commit: commit.to_string() }))
+    Ok(Json(RollbackReport { commit: commit.to_string(), ..RollbackReport::default() }))
 }
 
 async fn tree(State(api): State<Api>) -> Json<TreeReport> {

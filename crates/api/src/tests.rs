@@ -124,6 +124,7 @@ impl Fake {
                 made_by: None,
                 digest: commit.to_string(),
                 manifest_hash: Default::default(),
+                rollouts: Default::default(),
                 open: false,
                 ended: None,
             };
@@ -273,11 +274,11 @@ impl Backend for Fake {
     }
     fn rollback(
         &self,
-        revision: Option<String>,
-        who: Peer,
-    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.note(format!("rollback {revision:?} by {}", who.user));
-        async { Ok(CommitId::parse(SECOND).unwrap()) }.boxed()
+        request: crate::RollbackRequest,
+    ) -> BoxFuture<'_, Result<crate::talk::RollbackReport, Failure>> {
+        self.note(format!("rollback {:?} by {}", request.revision, request.user));
+        async { Ok(crate::talk::RollbackReport { commit: SECOND.into(), ..Default::default() }) }
+            .boxed()
     }
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<crate::Draft, CommitFailure>> {
         self.note(format!("draft of {}", request.key));

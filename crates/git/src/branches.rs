@@ -9,7 +9,7 @@ use super::{
     error::Result,
     exchange::{Deadline, Exchange},
     mirror::{Mirror, commit_id, find_commit},
-    revert::conflicts,
+    promote::conflicts,
 };
 
 /// Most branches whose tips are fetched by one call: a new repository may have thousands, and the

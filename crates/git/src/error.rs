@@ -122,8 +122,7 @@ pub enum Error {
     },
     /// A commit cannot be reverted alone, since later commits changed the same lines. Not retried.
     #[error(
-        "commit {} cannot be reverted on its own: later commits changed {}; revert those first, or \
-         roll back to a whole commit",
+        "commit {} cannot be merged: the branch changed {} too; merge it in a clone",
         commit.short(),
         paths.join(", ")
     )]
@@ -154,6 +153,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether a push will fail in the same way at every attempt.
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, Self::Rejected { .. } | Self::Denied { .. } | Self::Reference { .. })
+    }
+
     /// The error for a disk that refused `path`.
     pub(super) fn disk(path: impl Into<PathBuf>, cause: &std::io::Error) -> Self {
         Self::Disk { path: path.into(), reason: cause.to_string() }

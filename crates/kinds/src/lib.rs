@@ -136,13 +136,14 @@ pub use job_selector::with_own_selector;
 pub use manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values};
 pub use mutation_rules::{Merge, MutationRules};
 pub use node::{REACH_CONDITION, REACHES_DIRECTLY};
-pub use order::{Apply, Hook, HookPhase, Order, OrderFault, order, order_faults};
+pub use order::{Apply, HOOK_SCOPE, Hook, HookPhase, Order, OrderFault, order, order_faults};
 pub use own::{
     API_VERSION, Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState,
     CommitStatus, CommitTimings, Freeze, FreezeSpec, GROUP, GitReference, GitSource,
     GitSourceJudged, GitSourceSpec, GitSourceStatus, NoticeKind, OnFailure, PathDeadline,
     PruneSpec, RevertState, VerifyMode, VerifySpec,
 };
+pub use own::{CommitPurpose, CommitRollout, RolloutState, UnpushedCommit, UnpushedCommits};
 pub use pod::{only_by_own_path, qos_class, refused_at};
 pub use pod_defaults::is_same_template;
 pub use policy_rules::{Objection, PolicyRules, Sight, meets_conditions};

@@ -13,6 +13,9 @@ const DEPENDS_ON: [&str; 2] = ["mainstay.io/depends-on", "config.kubernetes.io/d
 const HOOKS: [&str; 2] = ["mainstay.io/hook", "argocd.argoproj.io/hook"];
 const HOOK_DELETES: [&str; 2] =
     ["mainstay.io/hook-delete-policy", "argocd.argoproj.io/hook-delete-policy"];
+/// The annotation that limits a hook to its namespace, with the value `Namespace`.
+pub const HOOK_SCOPE: &str = "mainstay.io/hook-scope";
+const HELM_POLICY: &str = "helm.sh/resource-policy";
 const HELM_HOOK: &str = "helm.sh/hook";
 const HELM_WEIGHT: &str = "helm.sh/hook-weight";
 const HELM_DELETE: &str = "helm.sh/hook-delete-policy";
@@ -88,6 +91,8 @@ pub struct Hook {
     pub delete_succeeded: bool,
     /// Whether the hook is deleted after its failure was reported.
     pub delete_failed: bool,
+    /// Whether the hook runs only for changes in its namespace, and affects no other namespace.
+    pub is_namespaced: bool,
 }
 
 /// The order of an object within its commit, and its handling, as its annotations say.
@@ -189,6 +194,11 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
         }
     }
     if let Some(hook) = &mut order.hook {
+        match object.annotation(HOOK_SCOPE) {
+            None | Some("Source") => {}
+            Some("Namespace") => hook.is_namespaced = true,
+            Some(other) => fault(HOOK_SCOPE, format!("{other:?}: write Source or Namespace")),
+        }
         let helm = object.annotation(HELM_DELETE).map(|text| (HELM_DELETE, text));
         let all = annotations(HOOK_DELETES).chain(helm).flat_map(|(name, text)| {
             text.split(',').map(move |one| (name, one.trim())).filter(|(_, one)| !one.is_empty())
@@ -224,6 +234,9 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
         None
     };
     order.keep |= choice(PRUNE, &["disabled", "enabled"]) == Some("disabled");
+    // Helm ignores other values, and charts contain some.
+    order.keep |=
+        object.annotation(HELM_POLICY).is_some_and(|p| p.trim().eq_ignore_ascii_case("keep"));
     match choice(SSA, &["Override", "Merge", "IfNotPresent", "Ignore"]) {
         Some("IfNotPresent") => order.apply = Apply::IfNotPresent,
         Some("Ignore") => order.apply = Apply::Never,
@@ -238,7 +251,7 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
 }
 
 fn hook(phase: HookPhase) -> Hook {
-    Hook { phase, delete_succeeded: false, delete_failed: false }
+    Hook { phase, delete_succeeded: false, delete_failed: false, is_namespaced: false }
 }
 
 /// Helm's names for the phases: `pre-install,pre-upgrade`.
@@ -286,7 +299,7 @@ mod tests {
         let Order { wave, after, keep, apply, hook } = order(&object);
         let after: Vec<String> = after.iter().map(ToString::to_string).collect();
         let mut text = format!("wave {wave}, after {after:?}, keep {keep}, {apply:?}\n");
-        if let Some(Hook { phase, delete_succeeded, delete_failed }) = hook {
+        if let Some(Hook { phase, delete_succeeded, delete_failed, .. }) = hook {
             text += &format!("{phase:?}, goes {delete_succeeded} {delete_failed}\n");
         }
         for OrderFault { annotation, message } in order_faults(&object) {

@@ -32,7 +32,12 @@ impl CommitTally {
     pub fn add(&mut self, status: &CommitStatus) {
         match status.state {
             CommitState::Refused => self.refused += 1,
-            _ if status.failure.is_some() => {
+            // A rollback that is not applied yet may still turn out to be impossible.
+            _ if status
+                .failure
+                .as_ref()
+                .is_some_and(|f| f.commit.is_some() || status.rollout.is_none()) =>
+            {
                 *self.failed.entry(status.reason.clone()).or_default() += 1;
             }
             CommitState::Superseded => self.succeeded += 1,

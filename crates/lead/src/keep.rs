@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use model::{CommitId, CommitName, Key, Timestamp};
-use plan::delivery::{drift, failure::way_back, units};
+use model::{CommitName, Key, Timestamp};
+use plan::delivery::{drift, rollback, units};
 use state::View;
 
 use super::pause::Pause;
@@ -15,29 +15,24 @@ use super::pause::Pause;
 /// again must not fill the log.
 const RESTORE_EVERY: Duration = Duration::from_secs(10);
 
-/// The time until a source tries again to return from a commit, when that failed.
-const RETURN_EVERY: Duration = Duration::from_secs(30);
+/// The time until a rollback is tried again after an error.
+const ROLLBACK_EVERY: Duration = Duration::from_secs(30);
 
 /// The next work for the running commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeepWork {
-    /// To make `good` the head again, because the rollout of `bad` failed.
-    GoBack {
-        /// The running commit.
-        bad: CommitId,
-        /// The commit before it.
-        good: CommitId,
-    },
+    /// To roll back this commit, whose rollout failed.
+    RollBack(CommitName),
     /// To restore these objects, which the running commit has and the cluster has lost.
     Restore(BTreeSet<Key>),
 }
 
-/// Decides when a source, or each of its units, returns to its last good commit, and when its lost
+/// Decides when the failed commits of a source and its units are rolled back, and when their lost
 /// objects are restored. Neither waits for the remote.
 #[derive(Clone, Debug)]
 pub struct Keeper {
     source: String,
-    /// The commits from which a source or unit could not return.
+    /// The commits whose rollback ended with an error.
     stuck: BTreeMap<CommitName, Pause>,
     /// The last restore of each object.
     restored: BTreeMap<Key, Pause>,
@@ -69,11 +64,10 @@ impl Keeper {
     }
 
     fn due(&self, view: &View, name: &str, now: Timestamp) -> Option<KeepWork> {
-        if let Some((bad, good)) = way_back(view, name) {
-            // Nothing is restored while the source is about to return to another commit.
-            let pause = self.stuck.get(&CommitName::new(name, &bad));
-            let is_due = pause.is_none_or(|pause| pause.is_over(now));
-            return is_due.then_some(KeepWork::GoBack { bad, good });
+        let is_due =
+            |bad: &&CommitName| self.stuck.get(*bad).is_none_or(|pause| pause.is_over(now));
+        if let Some(bad) = rollback::due(view, name).filter(is_due) {
+            return Some(KeepWork::RollBack(bad.clone()));
         }
         let mut lost = drift::gone(view, name);
         lost.retain(|key| self.restored.get(key).is_none_or(|pause| pause.is_over(now)));
@@ -87,19 +81,17 @@ impl Keeper {
             if self.due(view, name, now).is_some() {
                 return Some(now);
             }
-            let stuck = way_back(view, name).map(|(bad, _)| CommitName::new(name, &bad));
-            if let Some(stuck) = stuck {
-                return self.stuck.get(&stuck).map(|pause| pause.end(now));
-            }
+            let stuck = rollback::due(view, name).and_then(|bad| self.stuck.get(bad));
             let lost = drift::gone(view, name);
-            lost.iter().filter_map(|key| self.restored.get(key)).map(|pause| pause.end(now)).min()
+            let restored = lost.iter().filter_map(|key| self.restored.get(key));
+            restored.chain(stuck).map(|pause| pause.end(now)).min()
         };
         self.names(view).filter_map(wake).min()
     }
 
-    /// Notes that a source or unit could not return from a commit. It tries again after a while.
-    pub fn cannot_go_back(&mut self, name: &str, bad: &CommitId, now: Timestamp) {
+    /// Notes that a rollback ended with an error. It is tried again after a while.
+    pub fn postpone(&mut self, bad: &CommitName, now: Timestamp) {
         self.stuck.retain(|_, pause| !pause.is_over(now));
-        self.stuck.insert(CommitName::new(name, bad), Pause::new(now, RETURN_EVERY));
+        self.stuck.insert(bad.clone(), Pause::new(now, ROLLBACK_EVERY));
     }
 }

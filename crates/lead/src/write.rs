@@ -3,12 +3,13 @@
 //! The writes edit the files of the running commit, and the push only succeeds on top of that
 //! commit. When the branch has moved, the leader first admits the new commits and then makes the
 //! same writes on them, so changes of other authors are kept
-//! (docs/adr/0021-writes-become-commits.md).
+//! (docs/adr/0021-writes-become-commits.md). An operational write that the branch cannot take now
+//! is applied first and pushed later (docs/adr/0075-unpushed-commits.md).
 
-use kinds::{Commit, CommitState};
+use kinds::{Commit, CommitState, GitSource};
 use model::{CommitFailure, CommitId, Problem};
-use plan::delivery::freeze;
-use state::View;
+use plan::delivery::{freeze, unpushed};
+use state::{MAIN_SOURCE, View};
 
 /// Most pushes of one commit: each further one means that another push came between the fetch and
 /// the push of mainstay.
@@ -16,6 +17,17 @@ const PUSHES_MAX: usize = 10;
 
 /// The failure while there is no running commit to change.
 const NOTHING_YET: &str = "nothing was admitted from Git yet";
+
+/// What the writes of a commit may do when the branch cannot take it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteKind {
+    /// They fail.
+    Change,
+    /// They change a Freeze, and are made on the commit that it holds.
+    Freeze,
+    /// They are applied without the branch.
+    Operation,
+}
 
 /// The next work for a commit of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +37,9 @@ pub enum WriteWork {
     /// To edit the files of this commit, to push the result on top of it, and to call
     /// [`Writer::pushed`]. Without a commit, the push begins the branch.
     Push(Option<CommitId>),
+    /// To edit the files of this commit, to admit the result as an unpushed commit, and to call
+    /// [`Writer::pushed`].
+    Apply(CommitId),
     /// To consider the pushed commit.
     Admit(CommitId),
     /// To ask again when State has changed, and after a while to give up with this failure.
@@ -33,11 +48,13 @@ pub enum WriteWork {
     Answer(CommitId),
 }
 
-/// The end of a push that the remote has answered.
+/// The end of a push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PushEnd {
     /// The commit is on the branch.
     Done(CommitId),
+    /// The commit runs, and is pushed later.
+    Applied(CommitId),
     /// The files have the changes already.
     Nothing,
     /// The branch has another tip.
@@ -47,7 +64,7 @@ pub enum PushEnd {
 /// Decides on which commit writes are made, how often they are tried, and what the writers hear.
 #[derive(Clone, Debug)]
 pub struct Writer {
-    changes_freeze: bool,
+    kind: WriteKind,
     /// The tip of the branch at the last fetch.
     tip: Option<CommitId>,
     pushes: usize,
@@ -59,6 +76,7 @@ enum Step {
     Begin,
     Look,
     Push,
+    Apply,
     Admit(CommitId),
     Judge(CommitId),
     /// Nothing had to be pushed.
@@ -67,25 +85,34 @@ enum Step {
 
 impl Writer {
     /// For the writes of one commit. `tip` is that of the last fetch.
-    pub fn new(tip: Option<CommitId>, changes_freeze: bool) -> Self {
-        Self { changes_freeze, tip, pushes: 0, step: Step::Begin }
+    pub fn new(tip: Option<CommitId>, kind: WriteKind) -> Self {
+        Self { kind, tip, pushes: 0, step: Step::Begin }
     }
 
     /// The next work, or what the writers hear in place of an answer.
     pub fn next(&mut self, view: &View) -> Result<WriteWork, CommitFailure> {
         match self.step.clone() {
             Step::Begin if view.head().is_none() => Ok(WriteWork::Look),
+            Step::Begin if self.kind == WriteKind::Operation && is_behind(view) => {
+                self.base(view).map(WriteWork::Apply)
+            }
             // Most writes find the branch as it was, and need no fetch.
-            Step::Begin => Ok(WriteWork::Push(Some(self.base(view)?))),
+            Step::Begin if held_rollback(view).is_none() => {
+                Ok(WriteWork::Push(Some(self.base(view)?)))
+            }
+            Step::Begin => Ok(WriteWork::Look),
+            Step::Apply => self.base(view).map(WriteWork::Apply),
             Step::Look if self.pushes < PUSHES_MAX => Ok(WriteWork::Look),
             Step::Look => Err(CommitFailure::not_now("the branch keeps moving: try again")),
             Step::Push => {
                 let Some(tip) = &self.tip else { return Ok(WriteWork::Push(None)) };
                 let base = self.base(view)?;
-                if *tip == base {
-                    Ok(WriteWork::Push(Some(base)))
-                } else {
-                    Err(obstacle(view, tip))
+                let is_on_tip =
+                    *tip == base || unpushed::base(view, MAIN_SOURCE).as_ref() == Some(tip);
+                match if is_on_tip { held_rollback(view) } else { Some(obstacle(view, tip)) } {
+                    None => Ok(WriteWork::Push(Some(base))),
+                    Some(_) if self.kind == WriteKind::Operation => Ok(WriteWork::Apply(base)),
+                    Some(failure) => Err(failure),
                 }
             }
             Step::Admit(commit) => {
@@ -102,11 +129,21 @@ impl Writer {
         (self.tip, self.step) = (tip, Step::Push);
     }
 
+    /// Notes that a fetch or a push failed; returns the failure unless the writes can do without.
+    pub fn failed(&mut self, failure: CommitFailure) -> Result<(), CommitFailure> {
+        self.step = Step::Apply;
+        match failure {
+            CommitFailure::Unavailable(_) if self.kind == WriteKind::Operation => Ok(()),
+            failure => Err(failure),
+        }
+    }
+
     /// Notes the end of a push.
     pub fn pushed(&mut self, end: PushEnd) {
         self.pushes += 1;
         self.step = match end {
             PushEnd::Done(commit) => Step::Admit(commit),
+            PushEnd::Applied(commit) => Step::Judge(commit),
             PushEnd::Nothing => Step::Keep,
             PushEnd::Moved => Step::Look,
         };
@@ -116,14 +153,41 @@ impl Writer {
     /// a write to a Freeze changes the newest one, so that it can end the freeze.
     pub fn base(&self, view: &View) -> Result<CommitId, CommitFailure> {
         let head = view.head().ok_or_else(|| CommitFailure::not_now(NOTHING_YET))?;
-        let held = self.tip.as_ref().filter(|tip| self.changes_freeze && is_held(view, tip));
+        let held =
+            self.tip.as_ref().filter(|tip| self.kind == WriteKind::Freeze && is_held(view, tip));
         Ok(held.unwrap_or(&head.commit).clone())
     }
 }
 
+/// Whether the last fetch from the main source got no answer.
+pub fn is_unreachable(view: &View) -> bool {
+    let source = view.get::<GitSource>("", MAIN_SOURCE);
+    let mut conditions = source.iter().flat_map(|source| &source.status.conditions);
+    conditions.any(|c| c.type_ == "SourceReady" && ["Unreachable", "Timeout"].contains(&&*c.reason))
+}
+
+/// Whether a push would most likely fail or be slow now, and may succeed later.
+fn is_behind(view: &View) -> bool {
+    unpushed::of(view, MAIN_SOURCE).map_or_else(|| is_unreachable(view), |all| !all.rejected)
+}
+
+/// The failure for a write on top of a rollback that must not be pushed.
+fn held_rollback(view: &View) -> Option<CommitFailure> {
+    let commits = &unpushed::of(view, MAIN_SOURCE)?.commits;
+    let why = commits.iter().find_map(|commit| commit.held.as_ref())?;
+    Some(CommitFailure::Forbidden(format!(
+        "the cluster runs a rollback that is not on the branch ({why}): push a fix, or push the \
+         rollback with `mainstay rollback`"
+    )))
+}
+
 /// What follows once a pushed commit was considered.
 fn judge(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure> {
-    if view.head().is_some_and(|head| head.commit == commit) || is_held(view, &commit) {
+    let is_head = view.head().is_some_and(|head| head.commit == commit);
+    if is_head
+        || unpushed::base(view, MAIN_SOURCE).as_ref() == Some(&commit)
+        || is_held(view, &commit)
+    {
         return Ok(WriteWork::Answer(commit));
     }
     let problems = problems(view, &commit);
@@ -141,7 +205,10 @@ fn obstacle(view: &View, tip: &CommitId) -> CommitFailure {
         let why = format!("commit {} is the newest, and {}", tip.short(), freeze::words(hold));
         return CommitFailure::Forbidden(why);
     }
-    let message = format!("commit {} is the newest and does not run: mend that first", tip.short());
+    let message = format!(
+        "the newest commit of the branch, {}, was rejected: fix or revert it first",
+        tip.short()
+    );
     let first = Problem { message, ..Problem::default() };
     CommitFailure::Refused([vec![first], problems(view, tip)].concat())
 }

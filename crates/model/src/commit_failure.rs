@@ -23,6 +23,8 @@ pub enum CommitFailure {
     Refused(Vec<Problem>),
     /// The remote refuses the pushes of the cluster.
     Forbidden(String),
+    /// The cluster has reached its storage quota.
+    OverQuota(String),
     /// The remote or the leader does not answer.
     Unavailable(String),
 }

@@ -28,6 +28,7 @@ const SOURCES: &[(&str, &[u8])] = files! {
     "main.js"
     "parts.css"
     "parts.js"
+    "plan.js"
     "routes.js"
     "server.js"
     "style.css"

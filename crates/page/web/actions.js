@@ -3,7 +3,8 @@
 import { mayCall, mayDo } from './access.js';
 import { draw, h } from './draw.js';
 import { hrefs } from './parts.js';
-import { post, query } from './server.js';
+import { plan } from './plan.js';
+import { get, post, query } from './server.js';
 import { short } from './text.js';
 
 /** The scalable kinds, with their resource. */
@@ -15,20 +16,28 @@ const box = document.getElementById('dialog');
 const button = (label, question) =>
   h('button', { type: 'button', onclick: () => ask(label, question) }, label);
 
-/** Reverts the newest commit. */
-export const revert = () =>
-  mayCall('post', 'rollback') &&
-  button('Revert', {
-    text: 'This pushes a commit that undoes the newest one.',
-    run: () => post('mainstay/v1/rollback'),
-  });
+/** Rolls back to the last commit whose rollout succeeded. */
+export const revert = () => rollback('Revert');
 
-/** Restores the files of an earlier commit. */
-export const goBackTo = (commit) =>
+/** Rolls back to the files of an earlier commit. */
+export const goBackTo = (commit) => rollback('Roll back to this commit', commit);
+
+/** A button that shows the target and the changes of a rollback before it is made. */
+const rollback = (label, revision) =>
   mayCall('post', 'rollback') &&
-  button('Go back to this commit', {
-    text: `This pushes a commit that restores the files of ${short(commit)}.`,
-    run: () => post(`mainstay/v1/rollback${query({ revision: commit })}`),
+  button(label, {
+    text: 'Comparing the commits…',
+    async preview() {
+      const report = await get(`mainstay/v1/rollback${query({ revision })}`);
+      if (report.nothingToDo) return { text: `Nothing to roll back: ${report.nothingToDo}.` };
+      const run = () => post(`mainstay/v1/rollback${query({ revision, head: report.commit })}`);
+      if (!report.plan) return { text: `${report.notice}.`, run };
+      return {
+        text: `This restores the files of ${short(report.target)}, by the commit “${report.subject}”.`,
+        details: plan(report.plan),
+        run: report.plan.problems.length ? undefined : run,
+      };
+    },
   });
 
 /** Brings a branch into the one that the cluster follows. */
@@ -112,33 +121,48 @@ export function scale({ kind, namespace, name }, replicas) {
   });
 }
 
-/** Asks before something happens, and says how it ended. */
-function ask(label, { text, fields = [], run }) {
+/**
+ * Asks before something happens, and says how it ended. `preview` gives the question when it depends on the
+ * server; without `run`, there is nothing to confirm.
+ */
+async function ask(label, { preview, ...question }) {
   const opener = document.activeElement;
-  const show = (message, busy, done) => draw(box, form(label, text, fields, { message, busy, done, submit }));
+  const show = (message, busy, done) => draw(box, form(label, question, { message, busy, done, submit }));
+  const showError = (error) => show(h('p', { class: 'error', role: 'alert' }, error.message));
   const submit = async (event) => {
     event.preventDefault();
     const values = Object.fromEntries(new FormData(event.target));
     show(null, true);
     try {
-      const answer = await run(values);
-      show(outcome(answer), false, true);
+      show(outcome(await question.run(values)), false, true);
     } catch (error) {
-      show(h('p', { class: 'error', role: 'alert' }, error.message));
+      showError(error);
     }
   };
+  let isOpen = true;
   draw(box);
   show();
-  box.onclose = () => opener?.focus();
+  box.onclose = () => {
+    isOpen = false;
+    opener?.focus();
+  };
   box.showModal();
+  if (!preview) return;
+  try {
+    question = await preview();
+    if (isOpen) show();
+  } catch (error) {
+    if (isOpen) showError(error);
+  }
 }
 
-function outcome({ commit }) {
+function outcome({ commit, unpushed }) {
   const link = commit && h('a', { href: hrefs.commit(commit), onclick: () => box.close() }, short(commit));
-  return h('p', { role: 'status' }, 'Done', link ? [': commit ', link] : null, '.');
+  const end = unpushed ? ', which runs and is not pushed yet.' : '.';
+  return h('p', { role: 'status' }, 'Done', link ? [': commit ', link] : null, end);
 }
 
-function form(label, text, fields, { message, busy, done, submit }) {
+function form(label, { text, details, fields = [], run }, { message, busy, done, submit }) {
   const field = ({ name, label: words, ...attributes }) =>
     h('label', { key: name }, words, h('input', { name, autocomplete: 'off', ...attributes }));
   return h(
@@ -146,13 +170,16 @@ function form(label, text, fields, { message, busy, done, submit }) {
     { onsubmit: submit },
     h('h2', { id: 'dialog-title' }, label),
     h('p', text),
+    done ? null : details,
     done ? null : fields.map(field),
     message,
     h(
       'div',
       { class: 'buttons' },
       h('button', { type: 'button', key: 'close', onclick: () => box.close() }, done ? 'Close' : 'Cancel'),
-      done ? null : h('button', { class: 'main', key: 'go', disabled: busy }, busy ? 'Working…' : label),
+      done || !run
+        ? null
+        : h('button', { class: 'main', key: 'go', disabled: busy }, busy ? 'Working…' : label),
     ),
   );
 }

@@ -38,7 +38,10 @@ export async function send(path, { headers = {}, ...options } = {}) {
 /** The sentence of a Status, as Kubernetes answers errors; else the text itself. */
 function sentence(text) {
   try {
-    return JSON.parse(text).message ?? text;
+    const { message, details } = JSON.parse(text);
+    const causes = (details?.causes ?? []).map((cause) => cause.message);
+    const reasons = causes.filter((reason) => reason && !message?.includes(reason));
+    return message ? [message, ...reasons].join(': ') : text;
   } catch {
     return text;
   }

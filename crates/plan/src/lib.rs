@@ -37,7 +37,6 @@ mod tests;
 pub use agenda::{Agenda, Proposal};
 pub use delivery::forecast::{Forecast, forecast};
 pub use delivery::notices::{Hearer, notices};
-pub use delivery::rollback::{Rollback, rollback};
 pub use network::{acme, load_balancer::clashes, pool::Pool};
 pub use workloads::autoscaler;
 

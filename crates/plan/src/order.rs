@@ -7,8 +7,8 @@
 //! objects that its pods use (a namespace, an account, a ConfigMap, a volume) are stored together
 //! with the workload, so they exist.
 //!
-//! The order counts only until the commit is healthy. After that no object waits any more, so the
-//! order never delays a return to the commit or the replacement of a pod.
+//! The order counts only during the rollout that a workload belongs to, so it never delays scaling,
+//! a rollback or the replacement of a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,14 @@ use k8s_openapi::api::{
     coordination::v1::Lease,
     core::v1::{Event, Node, Pod},
 };
-use kinds::{Commit, CommitStatus, HookPhase, Order, is_workload, order};
+use kinds::{
+    Commit, CommitRollout, CommitStatus, HookPhase, Order, RolloutState, is_workload, order,
+};
 use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 use state::{Change, DesiredObject, Origin, View};
 
-use crate::delivery::health::is_current;
+use crate::delivery::{health::is_current, rollout};
 
 /// The reason why a workload that has not started yet may not start; `None` when it may start.
 ///
@@ -42,10 +44,8 @@ pub(super) fn hold(view: &View, object: &Object) -> Option<String> {
     if own.hook.is_some() && origin.ended.is_some() {
         return Some("has run with this commit before".to_owned());
     }
-    if has_run(view, &origin.source) {
-        return None;
-    }
-    if let Some(why) = hold_in_phase(view, key, &own) {
+    let rollout = rollout::ordering(view, origin)?;
+    if let Some(why) = hold_in_phase(view, key, &own, rollout) {
         return Some(why);
     }
     if let Some(dependency) = own.after.iter().find(|other| !is_current(view, other)) {
@@ -64,12 +64,8 @@ pub(super) fn hold(view: &View, object: &Object) -> Option<String> {
 /// run first.
 pub(super) fn hold_back(view: &View, object: &Object) -> Option<String> {
     view.hooks().next()?;
-    let origin = view.origin(object.key())?;
-    let head = view.head_of(&origin.source)?;
-    if head.commit != origin.commit || has_run(view, &origin.source) {
-        return None;
-    }
-    hold_in_phase(view, object.key(), &order(object))
+    let rollout = rollout::ordering(view, view.origin(object.key())?)?;
+    hold_in_phase(view, object.key(), &order(object), rollout)
 }
 
 /// The commit that created a hook.
@@ -78,9 +74,12 @@ pub(super) fn made_by<'a>(view: &'a View, hook: &Object) -> Option<&'a Commit> {
     view.commit_of(source, &CommitId::parse(hook.annotation("mainstay.io/commit")?)?)
 }
 
-/// Whether a commit failed before it was healthy for the first time.
+/// Whether the rollout of a commit failed.
 pub(super) fn has_failed(status: &CommitStatus) -> bool {
-    status.timings.failed_at.is_some() && status.timings.healthy_at.is_none()
+    match &status.rollout {
+        Some(rollout) => rollout.state == RolloutState::Failed,
+        None => status.timings.failed_at.is_some() && status.timings.healthy_at.is_none(),
+    }
 }
 
 /// The phase of an object. Objects that are no hooks belong to the phase `Sync`.
@@ -90,7 +89,7 @@ fn phase(order: &Order) -> HookPhase {
 
 /// The reason why an object waits for an earlier phase; a hook also waits for the hooks of lower
 /// waves.
-fn hold_in_phase(view: &View, key: &Key, own: &Order) -> Option<String> {
+fn hold_in_phase(view: &View, key: &Key, own: &Order, rollout: &CommitRollout) -> Option<String> {
     let source = &view.origin(key)?.source;
     let of_source = |key: &Key| view.origin_in(source, key).is_some();
     let mut before: Vec<(HookPhase, i32, &Key)> = Vec::new();
@@ -98,6 +97,11 @@ fn hold_in_phase(view: &View, key: &Key, own: &Order) -> Option<String> {
         let Some(object) = view.object(other) else { continue };
         let of = order(object);
         let Some(hook) = of.hook else { continue };
+        // A later commit may run a hook again that has succeeded for this rollout.
+        let is_elsewhere = hook.is_namespaced && other.namespace != key.namespace;
+        if is_elsewhere || rollout.hooks.contains(&other.to_path()) {
+            continue;
+        }
         let earlier = hook.phase < phase(own);
         let lower = hook.phase == phase(own) && own.hook.is_some() && of.wave < own.wave;
         if (earlier || lower && hook.phase != HookPhase::Sync) && !is_current(view, other) {
@@ -110,14 +114,14 @@ fn hold_in_phase(view: &View, key: &Key, own: &Order) -> Option<String> {
     if phase(own) != HookPhase::PostSync {
         return None;
     }
-    let mut missing = workloads(view).filter(|other| !view.is_hook(other) && of_source(other));
-    missing.find(|other| !is_current(view, other)).map(|other| format!("waits for {other}"))
-}
-
-/// Whether the commit that a source runs was healthy before.
-fn has_run(view: &View, source: &str) -> bool {
-    let commit = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
-    commit.is_some_and(|commit| commit.status.timings.healthy_at.is_some())
+    let is_namespaced = own.hook.is_some_and(|hook| hook.is_namespaced);
+    let is_awaited = |other: &&Key| {
+        let origin = view.origin_in(source, other).filter(|_| !view.is_hook(other));
+        (!is_namespaced || other.namespace == key.namespace)
+            && origin.is_some_and(|origin| rollout::ordering(view, origin).is_some())
+    };
+    let mut unready = workloads(view).filter(|other| !is_current(view, other));
+    unready.find(is_awaited).map(|other| format!("waits for {other}"))
 }
 
 /// The workloads of an object's chain, with their waves; `with_plain` adds the workloads without an
@@ -165,6 +169,10 @@ pub(super) fn waiters(change: &Change, view: &View) -> BTreeSet<Key> {
     if silent {
         return BTreeSet::new();
     }
+    let has_order = view.ordered().next().is_some() || view.hooks().next().is_some();
+    if has_order && changes_ordering(change) {
+        return workloads(view).cloned().collect();
+    }
     let mut found = hook_waiters(change, view);
     if view.ordered().next().is_none() {
         return found;
@@ -187,6 +195,17 @@ pub(super) fn waiters(change: &Change, view: &View) -> BTreeSet<Key> {
         None => {}
     }
     found
+}
+
+/// Whether a change of a Commit may end the order of its rollout, or that of an earlier one.
+fn changes_ordering(change: &Change) -> bool {
+    let progress = |object: &Option<Object>| {
+        let status = &object.as_ref()?.view::<Commit>()?.status;
+        let rollout = status.rollout.as_ref().map(|rollout| (rollout.state, rollout.hooks.len()));
+        let revert = status.failure.as_ref().map(|failure| failure.commit.is_some());
+        Some((rollout, revert, status.timings.healthy_at))
+    };
+    change.key.is::<Commit>() && progress(&change.old) != progress(&change.new)
 }
 
 /// The objects that wait for a hook, and the hooks that wait for another object.

@@ -1,6 +1,6 @@
 //! Decides which objects may be deleted because they are no longer in Git.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use model::{Key, Problem};
 
@@ -15,7 +15,7 @@ pub const NAMING_TRAILER: &str = "Deletes";
 const YES: [&str; 7] = ["yes", "y", "true", "ok", "okay", "approve", "approved"];
 
 /// Kinds whose deletion destroys data, or all objects inside: they always need the trailer.
-const PRECIOUS: [&str; 2] = ["Namespace", "PersistentVolumeClaim"];
+const PRECIOUS: [&str; 3] = ["Namespace", "PersistentVolume", "PersistentVolumeClaim"];
 
 /// The limits for deletions without approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,11 +40,9 @@ impl Default for PruneOptions {
 pub struct Deletions {
     /// The owned objects that the commit no longer has.
     pub keys: Vec<Key>,
-    /// The deletions that a person has approved already.
-    pub approved: BTreeSet<Key>,
-    /// Objects whose deletion also destroys data, in addition to the kinds for which this is always
-    /// true.
-    pub with_data: BTreeSet<Key>,
+    /// Further objects whose deletion needs approval, each with a description of what is deleted
+    /// with it.
+    pub with_data: BTreeMap<Key, String>,
 }
 
 /// Decides which removed objects are deleted, in a safe order (workloads first, namespaces last).
@@ -52,9 +50,9 @@ pub struct Deletions {
 /// `owned` is the number of objects in the cluster, `wanted` the number in the commit, which must
 /// be completely parsed. An empty commit deletes only the objects that [`NAMING_TRAILER`] names.
 /// Deletions above the allowed share, and deletions that destroy data, need [`TRAILER`] in
-/// `trailers` (name and value; a word of `YES`). Deletions that are approved already do not count.
+/// `trailers` (name and value; a word of `YES`).
 pub fn prune_guard(
-    Deletions { keys: mut gone, approved: known, with_data }: Deletions,
+    Deletions { keys: mut gone, with_data }: Deletions,
     (owned, wanted): (usize, usize),
     trailers: &[(String, String)],
     options: PruneOptions,
@@ -63,27 +61,26 @@ pub fn prune_guard(
         return Ok(Vec::new());
     }
     let refuse = |message: String| Err(Problem { message, ..Problem::default() });
-    let unasked: Vec<&Key> = gone.iter().filter(|key| !known.contains(*key)).collect();
-    let owned = owned.saturating_sub(gone.len() - unasked.len());
-    if wanted == 0 && !unasked.iter().all(|key| is_named(key, trailers)) {
+    if wanted == 0 && !gone.iter().all(|key| is_named(key, trailers)) {
         return refuse(format!(
             "the commit holds no object, and {owned} are live: an empty tree never deletes; check \
              branch and path, or delete the objects one by one"
         ));
     }
     if let Err(ask) = approval(trailers) {
-        if let Some(key) = unasked
-            .iter()
-            .find(|k| PRECIOUS.contains(&k.kind.kind.as_str()) || with_data.contains(**k))
-        {
-            return refuse(format!("the commit deletes {key} and all it holds: {ask}"));
+        let contents = |key: &Key| match with_data.get(key) {
+            Some(contents) => Some(contents.as_str()),
+            None => PRECIOUS.contains(&key.kind.kind.as_str()).then_some("all it holds"),
+        };
+        if let Some((key, contents)) = gone.iter().find_map(|key| Some((key, contents(key)?))) {
+            return refuse(format!("the commit deletes {key} and {contents}: {ask}"));
         }
-        let many = unasked.len() > options.count_free
-            && unasked.len() * 100 > owned * options.share_percent_max;
+        let many =
+            gone.len() > options.count_free && gone.len() * 100 > owned * options.share_percent_max;
         if many {
             return refuse(format!(
                 "the commit deletes {} of {owned} objects, more than {} %: {ask}",
-                unasked.len(),
+                gone.len(),
                 options.share_percent_max
             ));
         }

@@ -558,8 +558,8 @@ fn prune(
 fn data_that_go_with_an_object_are_asked_about() {
     let keys: Vec<Key> = keys(&["StatefulSet.apps/a/db"]).into_iter().collect();
     let guard = |with_data: &[Key]| {
-        let with_data = with_data.iter().cloned().collect();
-        let gone = Deletions { keys: keys.clone(), with_data, ..Deletions::default() };
+        let with_data = with_data.iter().map(|key| (key.clone(), "all it holds".into())).collect();
+        let gone = Deletions { keys: keys.clone(), with_data };
         prune_guard(gone, (9, 8), &[], PruneOptions::default())
     };
     assert_eq!(guard(&[]), Ok(keys.clone()));

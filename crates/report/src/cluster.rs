@@ -279,7 +279,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         reason: status.reason,
         message: status.message,
         problems: status.problems,
-        warnings: status.warnings,
+        warnings: [super::rollbacks::warnings(view), status.warnings].concat(),
         running: running(view).map(summary),
         counts: counts(view),
         nodes: view.agent_nodes().map(|(_, node)| node_summary(view, node)).collect(),

@@ -144,7 +144,7 @@ fn commit_line(key: &Key, (old, new): Span<'_>) -> Option<(u8, String)> {
     Some((if ends { 0 } else { 3 }, line))
 }
 
-/// `taken back by 1a2b3c4` once the result of the revert is known.
+/// `rolled back by 1a2b3c4` once the result of the revert is known.
 fn revert_ended(old: Option<&Commit>, new: &Commit) -> Option<String> {
     let failure = new.status.failure.as_ref()?;
     let was = old.and_then(|c| c.status.failure.as_ref()).map(|f| f.revert);
@@ -152,7 +152,7 @@ fn revert_ended(old: Option<&Commit>, new: &Commit) -> Option<String> {
     match failure.revert {
         state if was == Some(state) => None,
         RevertState::Due => None,
-        RevertState::Pushed => Some(format!("taken back by {by}")),
+        RevertState::Pushed => Some(format!("rolled back by {by}")),
         RevertState::Proposed => Some(format!("held, its revert {by} is only proposed")),
         RevertState::Held => Some("held".to_owned()),
         RevertState::Overtaken => Some(format!("overtaken by {by}")),

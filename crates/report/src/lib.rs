@@ -33,6 +33,7 @@ mod overview;
 mod page;
 mod plan_text;
 mod rebalance;
+mod rollbacks;
 mod samples;
 mod security;
 mod steps;
@@ -71,7 +72,7 @@ pub use samples::{Sample, Spread, samples};
 pub use security::{SecurityLine, security};
 pub use steps::{CommitStep, StepState};
 pub use tree::{TreeNode, TreeReport, tree, tree_text};
-pub use wait::{WaitOutcome, WaitReport, wait_on};
+pub use wait::{WaitOutcome, WaitReport, wait_on, wait_on_rollout};
 pub use why::{NodeVerdict, WhyStep, why};
 
 #[cfg(test)]

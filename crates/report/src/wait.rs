@@ -1,8 +1,8 @@
 //! Whether a commit, or a later commit, is healthy: the condition of `mainstay wait`.
 
 use k8s_openapi::api::core::v1::Pod;
-use kinds::{Commit, CommitState};
-use model::{CommitName, Object, Problem};
+use kinds::{Commit, CommitState, RolloutState};
+use model::{CommitId, CommitName, Object, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
@@ -81,6 +81,50 @@ pub fn wait_on(view: &View, commit: &CommitName, follows: bool) -> WaitReport {
     report
 }
 
+/// The state of a wait for the rollout of `commit` alone. `carrier` is the later commit with which
+/// it was admitted, if it was pushed together with others.
+pub fn wait_on_rollout(
+    view: &View,
+    commit: &CommitName,
+    carrier: Option<&CommitName>,
+) -> WaitReport {
+    let successor = |earlier: &&Commit| {
+        let rollout =
+            earlier.status.rollout.as_ref().filter(|r| r.state == RolloutState::Superseded)?;
+        let later =
+            view.commit_of(&commit.source, &CommitId::parse(rollout.superseded_by.as_deref()?)?);
+        later.filter(|later| is_before(earlier, later))
+    };
+    let first = view.commit(carrier.unwrap_or(commit));
+    let decisive = std::iter::successors(first, successor).last();
+    let Some((decisive, rollout)) = decisive.and_then(|c| Some((c, c.status.rollout.as_ref()?)))
+    else {
+        // The commit is unknown, refused or held, or an earlier release admitted it.
+        return wait_on(view, commit, carrier.is_some());
+    };
+    let (outcome, text) = match rollout.state {
+        RolloutState::Complete => (WaitOutcome::Healthy, "is complete".to_owned()),
+        RolloutState::Progressing if rollout.message.is_empty() => {
+            (WaitOutcome::Pending, "has begun".to_owned())
+        }
+        RolloutState::Progressing => {
+            (WaitOutcome::Pending, format!("waits for {}", rollout.message))
+        }
+        RolloutState::Failed if decisive.status.failure.is_some() => {
+            (WaitOutcome::Failed, format!("failed: {}", decisive.status.message))
+        }
+        RolloutState::Failed => (WaitOutcome::Failed, format!("failed: {}", rollout.message)),
+        RolloutState::Superseded => (WaitOutcome::Failed, "was superseded".to_owned()),
+    };
+    let mut report = report_of(decisive, outcome);
+    let by = report.by.as_deref().map(short).unwrap_or_default();
+    report.message = format!("the rollout of {by} {text}");
+    if outcome != WaitOutcome::Failed {
+        report.problems = Vec::new();
+    }
+    WaitReport { commit: commit.id.to_string(), ..report }
+}
+
 /// Whether a commit was refused, or was not healthy within its deadline. A revert that repairs the
 /// cluster does not change that: the person who deployed the commit must learn of the failure. A
 /// commit that was healthy once may recover, so it has not failed.
@@ -88,7 +132,7 @@ fn has_failed(commit: &Commit) -> bool {
     let timings = &commit.status.timings;
     match commit.status.state {
         CommitState::Refused => true,
-        CommitState::Degraded => timings.failed_at.is_some() || timings.healthy_at.is_none(),
+        CommitState::Degraded => timings.failed_at.is_some(),
         _ => false,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api::{CommitFailure, Draft, WriteRequest};
+use api::{CommitFailure, Draft, RollbackRequest, WriteRequest, talk::RollbackReport};
 use axum::http::StatusCode;
 use model::CommitId;
 use raft::{Member, ProposeError};
@@ -16,6 +16,9 @@ pub(super) const PATH: &str = "/mainstay/v1/propose";
 
 /// The path for writes that become commits.
 pub(super) const COMMIT_PATH: &str = "/mainstay/v1/commit";
+
+/// The path for rollbacks that people ask for.
+pub(super) const ROLLBACK_PATH: &str = "/mainstay/v1/leader-rollback";
 
 /// The path for news: places where new commits may be.
 pub(super) const LOOK_PATH: &str = "/mainstay/v1/look";
@@ -79,6 +82,17 @@ pub(super) async fn ask_commit(
     let bytes = serde_json::to_vec(request)?;
     let limit = Duration::from_secs(COMMIT_SECONDS_MAX);
     exchange(tls, &leader.address, COMMIT_PATH, bytes, limit).await
+}
+
+/// Asks the leader to preview or perform a rollback.
+pub(super) async fn ask_rollback(
+    tls: Arc<ClientConfig>,
+    leader: &Member,
+    request: &RollbackRequest,
+) -> anyhow::Result<Result<RollbackReport, CommitFailure>> {
+    let bytes = serde_json::to_vec(request)?;
+    let limit = Duration::from_secs(COMMIT_SECONDS_MAX);
+    exchange(tls, &leader.address, ROLLBACK_PATH, bytes, limit).await
 }
 
 /// Asks the leader to propose an entry. After the entry was sent, only an answer proves that the

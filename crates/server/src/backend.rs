@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use api::{Check, CommitFailure, Draft, Failure, Peer, WriteRequest, webhooks::WebhookCaller};
+use api::{
+    Check, CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest,
+    talk::RollbackReport, webhooks::WebhookCaller,
+};
 use axum::{
     body::{Body, Bytes},
     http::{HeaderMap, Request, Response, StatusCode, Uri},
@@ -20,7 +23,6 @@ use k8s_openapi::api::{
 use kinds::Commit;
 use model::{CommitId, CommitName, Key, NodeName, Object, Timestamp};
 use plan::{
-    Rollback,
     cluster::{
         mirror_pod::{self, Process},
         rebalance::rebalance,
@@ -53,7 +55,7 @@ use super::{
     sealed::Opener,
 };
 use crate::{
-    ask_leader::{News, ask_commit, ask_draft},
+    ask_leader::{News, ask_commit, ask_draft, ask_rollback},
     ask_node::{ask_in_time, ask_node},
     silence::{LeaderSilence, losses_tolerated, printed_member, with_silence},
     webhooks::Caller,
@@ -272,12 +274,8 @@ impl api::Backend for Backend {
         self.look_at_pack(old, new, pack, look).boxed()
     }
 
-    fn rollback(
-        &self,
-        revision: Option<String>,
-        who: Peer,
-    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.push_rollback(revision, who).boxed()
+    fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>> {
+        self.roll_back(request).boxed()
     }
 
     fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
@@ -472,55 +470,32 @@ impl Backend {
         found.map_err(|e| Failure::internal(e.to_string()))?.map_err(|e| failure(&e))
     }
 
-    /// Returns to the files of a revision; without one, to the last good state.
-    async fn push_rollback(
-        &self,
-        revision: Option<String>,
-        who: Peer,
-    ) -> Result<CommitId, Failure> {
-        let nothing = || Failure::conflict("there is no commit to take back yet");
-        let rollback = match revision {
-            Some(revision) => Rollback::Restore(self.resolve(revision).await?),
-            None => plan::rollback(&self.store.view()).ok_or_else(nothing)?,
+    /// Previews or performs a rollback, on the leader.
+    async fn roll_back(&self, mut request: RollbackRequest) -> Result<RollbackReport, Failure> {
+        if let Some(revision) = request.revision.take() {
+            request.revision = Some(self.resolve(revision).await?.to_string());
+        }
+        let result = if self.store.is_leader() {
+            // The task continues if the client disconnects.
+            let importer = self.importer.clone();
+            let task = tokio::spawn(async move { importer.rollback(request).await });
+            task.await.map_err(|e| Failure::internal(e.to_string()))?
+        } else {
+            let leader = self.store.roles().borrow().leader.clone();
+            let leader = leader.ok_or_else(|| Failure::unavailable("no server leads"))?;
+            let tls = self.agent_tls.borrow().clone();
+            let answer = ask_rollback(tls, &leader, &request).await;
+            answer.map_err(|e| Failure::unavailable(format!("the leader did not answer: {e:#}")))?
         };
-        let author = person(&who);
-        let mirror = self.mirror.clone();
-        let within = Duration::from_secs(GIT_SECONDS_MAX);
-        let push = move || {
-            // A rollback during a freeze is meant to override the freeze.
-            let trailers = vec![
-                ("Via".to_owned(), "mainstay rollback".to_owned()),
-                (
-                    plan::delivery::freeze::OVERRIDE_TRAILER.to_owned(),
-                    "mainstay rollback".to_owned(),
-                ),
-            ];
-            match rollback {
-                Rollback::Restore(to) => {
-                    let facts = mirror.reader()?.commit(&to)?;
-                    let message = Message {
-                        subject: format!("Roll back to {} \"{}\"", to.short(), facts.subject),
-                        body: format!("This restores the files of commit {to}."),
-                        trailers,
-                    };
-                    mirror.restore(&to, &message, &author, &export::us(), within)
-                }
-                Rollback::Revert(head) => {
-                    let facts = mirror.reader()?.commit(&head)?;
-                    let message = Message {
-                        subject: format!("Revert \"{}\"", facts.subject),
-                        body: format!("This reverts commit {head}."),
-                        trailers,
-                    };
-                    mirror.revert(&head, &message, &author, &export::us(), within)
-                }
-            }
-        };
-        let pushed = tokio::task::spawn_blocking(push).await;
-        let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
-        let commit = pushed.map_err(|e| failure(&e))?.commit;
         self.nudge.send(News::All);
-        Ok(commit)
+        result.map_err(|failure| match failure {
+            CommitFailure::Refused(problems) => {
+                Failure::invalid("the rollback would be rejected", problems)
+            }
+            CommitFailure::Unavailable(why) => Failure::unavailable(why),
+            CommitFailure::Forbidden(why) | CommitFailure::OverQuota(why) => Failure::conflict(why),
+            other => Failure::internal(format!("{other:?}")),
+        })
     }
 
     /// Merges a revision into the desired branch, unless the cluster would refuse the result.

@@ -1,11 +1,9 @@
-//! Writes the state of the cluster to Git: status commits, notes, and reverts of failed commits;
-//! leader only. [`lead`] decides what is due; here the work is done. Reverts of each source are
-//! pushed by a task of its own, so a repository that does not answer delays no other.
+//! Writes the state of the cluster to Git: status commits and notes; leader only. [`lead`] decides
+//! what is due; here the work is done.
 //!
-//! Git itself shows what is already written (the `Index:` trailer of the status branch, the
-//! `Mainstay-Reverts:` trailer of the desired branch). So neither a crash between a push and its
-//! acknowledgement nor a new leader writes a commit twice. While the remote is down, all changes
-//! wait, and are pushed in one commit when the remote answers again.
+//! Git itself shows what is already written (the `Index:` trailer of the status branch). So neither
+//! a crash between a push and its acknowledgement nor a new leader writes a commit twice. While the
+//! remote is down, all changes wait, and are pushed in one commit when the remote answers again.
 
 use std::{
     collections::BTreeMap,
@@ -17,15 +15,11 @@ use std::{
     time::Duration,
 };
 
-use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit, Undo, Undone};
-use kinds::RevertState;
-use lead::{PublishWork, RevertWork, Reverter, StatusScope, status_commit};
+use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
+use lead::{PublishWork, StatusScope, status_commit};
 use model::CommitId;
-use plan::{
-    Hearer,
-    delivery::failure::{self, Revert, RevertResult},
-};
-use state::{Command, Outcome, Refusal, View};
+use plan::Hearer;
+use state::{Command, View};
 use tokio_util::sync::CancellationToken;
 
 use super::{Store, clock};
@@ -54,10 +48,6 @@ enum Error {
     Propose(#[from] raft::ProposeError),
     #[error("a thread of the exporter ended: {0}")]
     Thread(#[from] tokio::task::JoinError),
-    #[error("{0}")]
-    Refused(Refusal),
-    #[error("{0}")]
-    Object(#[from] model::ObjectError),
 }
 
 /// Writes the status branch and the notes, and puts notices for receivers into the outbox.
@@ -156,108 +146,6 @@ impl Exporter {
         self.store.propose(commands).await?;
         Ok(())
     }
-}
-
-/// Pushes the reverts of a source and of its units whenever this server leads, until `stop`.
-pub(super) async fn take_back(
-    store: Store,
-    mirror: Arc<Mirror>,
-    source: String,
-    stop: CancellationToken,
-) {
-    let (mut views, mut roles) = (store.views(), store.roles());
-    let mut reverter = Reverter::new(&source);
-    while !stop.is_cancelled() {
-        let view = views.borrow_and_update().clone();
-        let mut wake_at = None;
-        if !store.is_leader() {
-            reverter = Reverter::new(&source);
-        } else if let Some(work) = reverter.next(&view, clock::now()) {
-            let ended = revert(&store, &mirror, &view, work).await;
-            reverter.ended(ended.is_ok(), clock::now());
-            if let Err(error) = ended {
-                tracing::warn!(event = "revert not pushed", source, %error);
-            }
-            continue;
-        } else {
-            wake_at = reverter.wake_at(&view, clock::now());
-        }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            changed = views.changed() => if changed.is_err() { return },
-            changed = roles.changed() => if changed.is_err() { return },
-            () = clock::wait_until(wake_at) => {}
-        }
-    }
-}
-
-/// The outcome of a push is recorded before the revert is forgotten.
-async fn revert(
-    store: &Store,
-    mirror: &Arc<Mirror>,
-    view: &View,
-    work: RevertWork,
-) -> Result<(), Error> {
-    let commands = match work {
-        RevertWork::Forget(command) => vec![command],
-        RevertWork::Push(revert) => {
-            let (mirror, bad) = (mirror.clone(), revert.bad.clone());
-            let ended = tokio::task::spawn_blocking(move || push_revert(&mirror, &revert));
-            let ended = ended.await??;
-            let (state, commit) = (ended.state, &ended.commit);
-            tracing::warn!(event = "revert", failed = %bad, ?state, ?commit);
-            failure::settle(view, &bad, ended)?
-        }
-    };
-    let outcomes = store.propose(commands).await?;
-    let refused = outcomes.into_iter().find_map(|outcome| match outcome {
-        Outcome::Refused(refusal) => Some(refusal),
-        Outcome::Done(_) => None,
-    });
-    refused.map_or(Ok(()), |refusal| Err(Error::Refused(refusal)))
-}
-
-fn push_revert(mirror: &Mirror, revert: &Revert) -> Result<RevertResult, git::Error> {
-    let undo = Undo {
-        bad: revert.bad.id.clone(),
-        good: revert.good.clone(),
-        same: revert.repeats.clone(),
-        files: revert.files.clone(),
-        path: revert.path.clone(),
-        retry: failure::RETRY_TRAILER.to_owned(),
-        trailer: (failure::REVERT_TRAILER.to_owned(), revert.bad.to_string()),
-    };
-    let words = |taken: Option<&git::Commit>| {
-        git::Message::from_text(&revert.message(taken.map(|c| (&c.id, c.subject.as_str()))))
-    };
-    let within = Duration::from_secs(PUSH_SECONDS_MAX);
-    let (state, commit, why) = match mirror.undo(&undo, &words, &us(), within) {
-        Ok(Undone::Pushed(commit)) => (RevertState::Pushed, Some(commit), String::new()),
-        Ok(Undone::Overtaken(commit)) => (RevertState::Overtaken, Some(commit), String::new()),
-        Err(refused) if is_final(&refused) => {
-            let branch = revert.branch();
-            match mirror.propose_undo(&undo, &branch, &words, &us(), within) {
-                Ok(commit) => (RevertState::Proposed, Some(commit), refused.to_string()),
-                Err(error) if is_final(&error) => (RevertState::Held, None, refused.to_string()),
-                Err(error) => return Err(error),
-            }
-        }
-        Err(error) => return Err(error),
-    };
-    Ok(RevertResult { state, commit, why })
-}
-
-/// Whether a push will fail at every attempt.
-fn is_final(error: &git::Error) -> bool {
-    use git::Error as E;
-    matches!(
-        error,
-        E::Rejected { .. }
-            | E::Denied { .. }
-            | E::Reference { .. }
-            | E::Moved { .. }
-            | E::Argument { .. }
-    )
 }
 
 /// Pushes a status commit when a file of the branch changed; returns whether the branch now shows

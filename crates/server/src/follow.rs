@@ -1,13 +1,14 @@
-//! The loops of one source, which do the work that [`lead::Follower`] and [`lead::Keeper`] find
+//! The loops of one source, which do the work that [`Follower`], [`Keeper`] and [`Pusher`] find
 //! due.
 
 use std::sync::Arc;
 
-use lead::{FollowWork, Follower, Keeper};
+use lead::{FollowWork, Follower, Keeper, Pusher};
+use plan::delivery::unpushed::{self, PendingPush};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{clock, import::Importer, units::Units};
+use super::{clock, import::Importer, import_error::Error, units::Units, unpushed::AfterPush};
 
 /// Imports a source, which takes its commits as a whole or by unit.
 #[derive(Clone)]
@@ -34,7 +35,7 @@ impl SourceImporter {
 
     /// Does what is due for the source whenever this server leads, until `stop`.
     pub(super) async fn run(&self, stop: CancellationToken) {
-        tokio::join!(self.follow(&stop), self.keep(&stop));
+        tokio::join!(self.follow(&stop), self.keep(&stop), self.push(&stop));
     }
 
     async fn follow(&self, stop: &CancellationToken) {
@@ -73,6 +74,62 @@ impl SourceImporter {
         }
     }
 
+    /// The importer of the source, or of its unit with this name.
+    fn importer(&self, name: &str) -> Option<Arc<Importer>> {
+        match self {
+            Self::Whole(importer) => Some(importer.clone()),
+            Self::Units(units) => units.unit(name),
+        }
+    }
+
+    /// Pushes the commits that run and are not on the branch yet.
+    async fn push(&self, stop: &CancellationToken) {
+        let top = self.top();
+        let (mut views, mut roles) = (top.store.views(), top.store.roles());
+        let mut pusher = Pusher::new(&top.name);
+        while !stop.is_cancelled() {
+            let view = views.borrow_and_update().clone();
+            let mut wake_at = None;
+            if !self.leads() {
+                pusher = Pusher::new(&top.name);
+            } else if let Some((name, push)) = pusher.next(&view, clock::now()) {
+                if let Err(error) = self.push_once(&name, &push).await {
+                    tracing::warn!(event = "push not recorded", source = name, %error);
+                }
+                pusher.tried(&name, &push, clock::now());
+                continue;
+            } else {
+                wake_at = pusher.wake_at(&view, clock::now());
+            }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                changed = views.changed() => if changed.is_err() { return },
+                changed = roles.changed() => if changed.is_err() { return },
+                () = clock::wait_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// Tries one push, and records the reason if the commit stays unpushed.
+    async fn push_once(&self, name: &str, push: &PendingPush) -> Result<(), Error> {
+        let Some(importer) = self.importer(name) else { return Ok(()) };
+        let result = match self {
+            Self::Whole(_) => push_whole(&importer, push).await,
+            Self::Units(units) => units.push(&importer, push).await,
+        };
+        let why = match result {
+            Ok(()) => {
+                self.top().nudge().notify_one();
+                unpushed::BRANCH_NOT_RUNNING.to_owned()
+            }
+            Err(error) => {
+                tracing::warn!(event = "commit not pushed", source = name, %error);
+                error.to_string()
+            }
+        };
+        importer.record(|view| unpushed::postponed(view, name, push, &why)).await
+    }
+
     fn leads(&self) -> bool {
         self.top().store.is_leader() && !self.top().spec.suspend
     }
@@ -100,12 +157,10 @@ impl SourceImporter {
             if !self.leads() {
                 keeper = Keeper::new(&top.name);
             } else if let Some((name, work)) = keeper.next(&view, clock::now()) {
-                let stuck = match self {
-                    Self::Whole(importer) => importer.keep(work).await,
-                    Self::Units(units) => units.keep(&name, work).await,
-                };
-                if let Some(bad) = stuck {
-                    keeper.cannot_go_back(&name, &bad, clock::now());
+                if let Some(importer) = self.importer(&name)
+                    && let Some(bad) = importer.keep(work).await
+                {
+                    keeper.postpone(&bad, clock::now());
                 }
                 continue;
             } else {
@@ -118,6 +173,14 @@ impl SourceImporter {
                 () = clock::wait_until(wake_at) => {}
             }
         }
+    }
+}
+
+async fn push_whole(importer: &Importer, push: &PendingPush) -> Result<(), Error> {
+    match importer.push_pending(push).await? {
+        AfterPush::Rest => Ok(()),
+        AfterPush::Fetch => importer.look_in_turn().await.map(drop),
+        AfterPush::Abandon => importer.abandon_unpushed(&importer.look_in_turn().await?).await,
     }
 }
 

@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use api::{CommitFailure, Draft, Failure, Peer, WriteRequest};
+use api::{
+    CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, talk::RollbackReport,
+};
 use axum::{
     Extension, Json, Router,
     body::Bytes,
@@ -22,7 +24,7 @@ use state::Entry;
 
 use super::{SERVERS_GROUP, Store, import::Importer, nudge::Nudge};
 use crate::{
-    ask_leader::{COMMIT_PATH, DRAFT_PATH, LOOK_PATH, News, PATH},
+    ask_leader::{COMMIT_PATH, DRAFT_PATH, LOOK_PATH, News, PATH, ROLLBACK_PATH},
     presence::{self, NodePages, PAGES_PATH},
     silence::{self, SILENCE_PATH, Silence},
 };
@@ -43,6 +45,7 @@ pub(super) fn router(store: Store, importer: Arc<Importer>, nudge: Nudge) -> Rou
     let writes = Router::new()
         .route(COMMIT_PATH, post(commit))
         .route(DRAFT_PATH, post(draft))
+        .route(ROLLBACK_PATH, post(rollback))
         .layer(DefaultBodyLimit::max(WISH_BYTES_MAX))
         .with_state(importer);
     let looks = Router::new()
@@ -125,6 +128,16 @@ async fn commit(
     check(peer.as_ref())?;
     // The task continues if the client disconnects: an unfinished commit would never be admitted.
     let made = tokio::spawn(async move { importer.commit(request).await });
+    made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
+}
+
+async fn rollback(
+    State(importer): State<Arc<Importer>>,
+    peer: Option<Extension<Peer>>,
+    Json(request): Json<RollbackRequest>,
+) -> Result<Json<Result<RollbackReport, CommitFailure>>, Failure> {
+    check(peer.as_ref())?;
+    let made = tokio::spawn(async move { importer.rollback(request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
 

@@ -17,14 +17,14 @@ use model::{CommitId, CommitName, Problem, Timestamp};
 use plan::{
     Timing,
     delivery::{
-        intake::{self, Candidate, tell_source},
+        intake::{Candidate, tell_source},
         recall::PreviousCluster,
-        units,
+        units, unpushed,
     },
     survivors::Patience,
 };
 use seal::Keyring;
-use state::{MAIN_SOURCE, Refusal, View};
+use state::{Command, MAIN_SOURCE, View};
 use tokio::sync::Notify;
 
 use super::{
@@ -34,6 +34,8 @@ use super::{
 use crate::{
     import_error::{Error, again_if_head_moved, done, reason_of},
     read_commit::{Scope, SharedSignature, Trust, candidate, trust_of},
+    repository::load_unpushed,
+    unpushed::RebaseOutcome,
 };
 
 /// Seconds for one fetch from the remote, from connecting to the last byte.
@@ -55,6 +57,15 @@ pub(super) struct ImportStats {
     pub failures: AtomicU64,
 }
 
+/// What an admission does when a webhook does not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Webhooks {
+    /// It fails, and is tried again.
+    Required,
+    /// It continues: the commit that is rolled back may have broken the webhook.
+    IfReachable,
+}
+
 /// The importer of one source.
 pub(super) struct Importer {
     pub(super) store: Store,
@@ -73,12 +84,9 @@ pub(super) struct Importer {
     /// The last commit that was read.
     pub(super) known: Arc<Mutex<Option<RenderedCommit>>>,
     nudge: Arc<Notify>,
-    /// The lock for making, reading and proposing a new commit. A return to the last good commit
-    /// does not take it, so it never waits for a push.
+    /// The lock for making, reading and proposing a new commit. Without it, the entries of two
+    /// commits could alternate in the log, and State would refuse both.
     pub(super) turn: tokio::sync::Mutex<()>,
-    /// The lock for writing all entries of a commit, or of a return. Without it, the entries of the
-    /// two could alternate in the log, and State would refuse both.
-    entries: tokio::sync::Mutex<()>,
     /// The numbers of restored objects.
     pub(super) drift: Arc<Drift>,
     /// The writes that wait for their turn.
@@ -97,7 +105,7 @@ impl Importer {
     ) -> Self {
         let name = name.to_owned();
         let (known, nudge, keys) = (Arc::default(), Arc::default(), Arc::new(keys));
-        let (turn, entries) = Default::default();
+        let turn = tokio::sync::Mutex::default();
         let writes = super::commit::Queue::default();
         let (stats, keyring, drift) = (Arc::default(), Arc::default(), Arc::default());
         let return_seconds = Timing::default().node_return_seconds;
@@ -113,7 +121,6 @@ impl Importer {
             known,
             nudge,
             turn,
-            entries,
             drift,
             writes,
             stats,
@@ -142,14 +149,11 @@ impl Importer {
         self.nudge.clone()
     }
 
-    /// Holds the cluster at the running commit. Returns the commit from which the source cannot
-    /// return.
-    pub(super) async fn keep(&self, work: KeepWork) -> Option<CommitId> {
+    /// Rolls back a failed commit or restores lost objects. Returns the commit whose rollback must
+    /// be tried again.
+    pub(super) async fn keep(&self, work: KeepWork) -> Option<CommitName> {
         match work {
-            KeepWork::GoBack { bad, good } => {
-                let is_done = self.go_back(&bad, &good).await;
-                (!is_done).then_some(bad)
-            }
+            KeepWork::RollBack(bad) => (!self.roll_back(&bad).await).then_some(bad),
             KeepWork::Restore(keys) => {
                 self.put_back(&keys).await;
                 None
@@ -158,13 +162,13 @@ impl Importer {
     }
 
     /// Fetches the running commits of the source and its units into the mirror of a follower,
-    /// without checking them, so that this server can return to them if it leads later while the
+    /// without checking them, so that this server can roll them back if it leads later while the
     /// remote is unreachable.
     pub(super) async fn keep_up(&self) {
         let view = self.store.view();
         let units = units::of(&view, &self.name).map(|(unit, _)| unit.key().name.as_str());
-        let heads = units.chain([self.name.as_str()]).filter_map(|name| view.head_of(name));
-        let heads: Vec<CommitId> = heads.map(|head| head.commit.clone()).collect();
+        let names: Vec<String> = units.chain([self.name.as_str()]).map(str::to_owned).collect();
+        let heads: Vec<CommitId> = names.iter().filter_map(|n| unpushed::base(&view, n)).collect();
         if heads.is_empty() {
             return;
         }
@@ -175,6 +179,7 @@ impl Importer {
             if !mirror.reader().is_ok_and(has_all) {
                 mirror.fetch(Duration::from_secs(FETCH_SECONDS_MAX))?;
             }
+            names.iter().try_for_each(|name| load_unpushed(&mirror, &view, name))?;
             bases.keep_up()
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(fetch).await {
@@ -225,6 +230,8 @@ impl Importer {
 
     /// Packs the mirror, and keeps every commit that State still knows.
     async fn tidy(&self) {
+        // A commit that is being made is not known to State yet.
+        let _turn = self.turn.lock().await;
         let view = self.store.view();
         let known = view.list::<Commit>(None).map(|(object, _)| &object.key().name);
         let keep = known.filter_map(|name| Some(CommitName::parse(name)?.id));
@@ -250,58 +257,24 @@ impl Importer {
         self.name == MAIN_SOURCE
     }
 
-    /// Returns the source to its last good commit; needs no remote. Returns whether the source has
-    /// left the bad commit.
-    async fn go_back(&self, bad: &CommitId, good: &CommitId) -> bool {
-        let source = &self.name;
-        match self.take_again(bad, good).await {
-            Ok(()) => tracing::warn!(event = "went back", source, failed = %bad, commit = %good),
-            Err(Error::Refused(Refusal::HeadMoved { .. })) => {
-                tracing::info!(event = "a newer commit came first", source, failed = %bad);
-            }
-            Err(error) => {
-                tracing::warn!(event = "cannot go back", source, failed = %bad, commit = %good, %error);
-                return false;
-            }
-        }
-        true
-    }
-
-    async fn take_again(&self, bad: &CommitId, good: &CommitId) -> Result<(), Error> {
-        let view = self.store.view();
-        // The commands replace the head of this View, which is newer than that of the decision.
-        let found = view.head_of(&self.name).map(|head| head.commit.clone());
-        if found.as_ref() != Some(bad) {
-            return Err(Error::Refused(Refusal::HeadMoved { found }));
-        }
-        let candidate = self.read(good, &view, clock::now(), Scope::Again).await?;
-        if let Some(problem) = candidate.problems.first() {
-            return Err(Error::Back(problem.to_string()));
-        }
-        let _entries = self.entries.lock().await;
-        for command in intake::go_back(&view, &candidate, bad)? {
-            done(self.store.propose(vec![command]).await?)?;
-        }
-        if let Some(known) = self.known.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
-            known.admitted(good);
-        }
-        Ok(())
-    }
-
-    /// As [`look`](Self::look), but waits for its turn. Others have their turn during the fetch.
+    /// As [`look_within`](Self::look_within), but waits for its turn. Others have their turn during
+    /// the fetch.
     pub(super) async fn look_in_turn(&self) -> Result<CommitId, Error> {
-        let head = || self.store.view().head_of(&self.name).map(|head| head.commit.clone());
-        let before = head();
+        let base = || unpushed::base(&self.store.view(), &self.name);
+        let before = base();
         let fetched = self.fetch().await?;
         let _turn = self.turn.lock().await;
-        // A write may have made a newer commit meanwhile, and the older one must not come back.
-        if head() == before { self.take(fetched).await } else { self.look().await }
+        // A newer commit may have been pushed meanwhile, and the older one must not come back.
+        if base() == before {
+            return self.take(fetched).await;
+        }
+        self.look_within(Duration::from_secs(FETCH_SECONDS_MAX)).await
     }
 
     /// Fetches, and imports the newest commit, unless it is already the head or was refused. The
     /// caller has the turn.
-    pub(super) async fn look(&self) -> Result<CommitId, Error> {
-        let fetched = self.fetch().await?;
+    pub(super) async fn look_within(&self, within: Duration) -> Result<CommitId, Error> {
+        let fetched = self.fetch_within(within).await?;
         self.take(fetched).await
     }
 
@@ -311,6 +284,7 @@ impl Importer {
     }
 
     async fn take_once(&self, fetched: &git::Fetched) -> Result<(), Error> {
+        self.confirm_pushed(&fetched.tip).await?;
         let view = self.store.view();
         let (source, relation) = (&self.name, fetched.relation);
         match lead::tip(&view, (source, &self.spec), &fetched.tip, clock::now()) {
@@ -326,14 +300,20 @@ impl Importer {
 
     /// Fetches from the remote.
     pub(super) async fn fetch(&self) -> Result<git::Fetched, Error> {
-        let mirror = self.mirror.clone();
-        let fetch = move || mirror.fetch(Duration::from_secs(FETCH_SECONDS_MAX));
-        Ok(tokio::task::spawn_blocking(fetch).await??)
+        self.fetch_within(Duration::from_secs(FETCH_SECONDS_MAX)).await
     }
 
-    /// Renders a commit and makes it the head, or records why it is refused.
+    async fn fetch_within(&self, within: Duration) -> Result<git::Fetched, Error> {
+        let mirror = self.mirror.clone();
+        Ok(tokio::task::spawn_blocking(move || mirror.fetch(within)).await??)
+    }
+
+    /// Renders a commit and makes it the head, with the unpushed commits on top, or records why it
+    /// is refused. The caller has the turn.
     pub(super) async fn consider(&self, tip: &CommitId) -> Result<(), Error> {
         let seen_at = clock::now();
+        self.confirm_pushed(tip).await?;
+        let RebaseOutcome::TipAlone(mut first) = self.rebase(tip).await? else { return Ok(()) };
         let view = self.store.view();
         let mut candidate = self.candidate(tip, &view, seen_at).await?;
         let mut before = PreviousCluster::default();
@@ -346,22 +326,22 @@ impl Importer {
             tracing::info!(event = "cluster recalled", services, nodes);
             before.give(&mut candidate.wanted, config);
         }
-        self.settle(&view, candidate, &before).await
+        let patience = Patience::new(clock::now(), self.return_seconds);
+        first.extend(before.await_nodes(&self.store.view(), patience));
+        self.admit(&view, candidate, first, Webhooks::Required).await.map(drop)
     }
 
-    /// Makes a rendered commit the head of its source, or records the freeze that holds it or the
-    /// reason why it is refused. `before` has the addresses and nodes of an earlier cluster.
-    pub(super) async fn settle(
+    /// Makes a rendered commit the head of its source after the commands of `first`, or records the
+    /// freeze that holds it or the reason why it is refused. The caller has the turn.
+    pub(super) async fn admit(
         &self,
         view: &View,
         candidate: Candidate,
-        before: &PreviousCluster,
-    ) -> Result<(), Error> {
+        first: Vec<Command>,
+        webhooks: Webhooks,
+    ) -> Result<Verdict, Error> {
         let (source, commit) = (&self.name, candidate.commit.clone());
-        let patience = Patience::new(clock::now(), self.return_seconds);
-        let nodes = before.await_nodes(&self.store.view(), patience);
-        let mut admission = Admission::new(view, candidate, nodes);
-        let mut entries = None;
+        let mut admission = Admission::new(view, candidate, first);
         while let Some(work) = admission.next(clock::now())? {
             match work {
                 AdmissionWork::Review => {
@@ -373,13 +353,14 @@ impl Importer {
                     }
                     let caller = Caller { store: self.store.clone() };
                     let review = commit_webhooks::review(&caller, view, admission.candidate());
-                    let objections = review.boxed().await?;
-                    admission.refuse(objections);
+                    match review.boxed().await {
+                        Err(Error::Webhook(problem)) if webhooks == Webhooks::IfReachable => {
+                            admission.candidate().warnings.push(problem);
+                        }
+                        objections => admission.refuse(objections?),
+                    }
                 }
                 AdmissionWork::Propose(commands) => {
-                    if entries.is_none() {
-                        entries = Some(self.entries.lock().await);
-                    }
                     let outcomes = self.store.propose(commands).await?;
                     let ended = admission.ended(outcomes, |problems| self.explained(problems));
                     ended.map_err(Error::Refused)?;
@@ -388,16 +369,17 @@ impl Importer {
         }
         let Candidate { held, problems, .. } = admission.candidate();
         let (hold, problems) = (held.take(), problems.len());
-        match admission.verdict() {
-            Some(Verdict::Admitted) => {
+        let verdict = admission.verdict().unwrap_or(Verdict::Refused);
+        match verdict {
+            Verdict::Admitted => {
                 tracing::info!(event = "commit admitted", source, %commit);
                 let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
                 known.iter_mut().for_each(|known| known.admitted(&commit));
             }
-            Some(Verdict::Held) => tracing::info!(event = "commit held", source, %commit, ?hold),
-            _ => tracing::info!(event = "commit refused", source, %commit, problems),
+            Verdict::Held => tracing::info!(event = "commit held", source, %commit, ?hold),
+            Verdict::Refused => tracing::info!(event = "commit refused", source, %commit, problems),
         }
-        Ok(())
+        Ok(verdict)
     }
 
     /// Adds the causes to problems of the last commit that was read.
@@ -436,28 +418,31 @@ impl Importer {
         let (keyring, vouched) = (self.keyring.clone(), self.vouched.clone());
         let read = move || {
             let before = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            load_unpushed(&mirror, &view, &name)?;
             let reader = mirror.reader()?;
-            let trust = match (scope, vouched) {
-                (Scope::Again | Scope::Unsigned, _) => Trust::default(),
+            let trust = match (&scope, vouched) {
+                (Scope::Again | Scope::Own | Scope::Unsigned, _) => Trust::default(),
                 (_, Some(vouched)) => Trust {
                     signature: vouched.lock().unwrap_or_else(PoisonError::into_inner).clone(),
                     ..Trust::default()
                 },
                 (_, None) => {
-                    let head = view.head_of(&name).map(|head| &head.commit);
-                    trust_of(&reader, &keys, (head, &spec), &commit, seen_at)?
+                    let base = unpushed::base(&view, &name);
+                    let tip = if let Scope::Rebased(tip) = &scope { tip } else { &commit };
+                    trust_of(&reader, &keys, (base.as_ref(), &spec), tip, seen_at)?
                 }
             };
             let (open, bases) = (|| mirror.reader(), bases_of(&mirror, &view, &name));
             let with = (&*keyring, bases);
+            let is_kept = !matches!(scope, Scope::Plan | Scope::Unsigned);
             let known = RenderedCommit::read_from(&open, &commit, &spec.path, before, with)?;
-            if let Some(problem) = known.waits().filter(|_| scope == Scope::Changed) {
+            if let Some(problem) = known.waits().filter(|_| is_kept && scope != Scope::Again) {
                 return Err(Error::Base(problem.clone()));
             }
             let mut candidate =
-                candidate(&reader, &known, &view, (&name, &spec), (trust, seen_at), scope)?;
+                candidate(&reader, &known, &view, (&name, &spec), (trust, seen_at), &scope)?;
             candidate.problems.extend(unopened(&candidate.wanted, &keyring));
-            if matches!(scope, Scope::Changed | Scope::Again) {
+            if is_kept {
                 *shared.lock().unwrap_or_else(PoisonError::into_inner) = Some(known);
             }
             Ok(candidate)

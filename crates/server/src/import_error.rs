@@ -1,11 +1,11 @@
 //! The errors of importing commits from a repository, and which of them is worth another attempt.
 
 use model::Problem;
+use plan::delivery::repository::RepositoryError;
 use raft::ProposeError;
 use state::{Outcome, Refusal};
 
-/// Most attempts at one commit while the head of its source moves. A head goes back once for each
-/// commit that fails, but each unit of a source has its own.
+/// Most attempts at one commit while the head of its source moves.
 const ATTEMPTS_MAX: u32 = 5;
 
 /// The reason why the import gave no new head.
@@ -32,9 +32,15 @@ pub(super) enum Error {
     /// A webhook that must be asked about an object of the commit does not answer.
     #[error("{0}")]
     Webhook(Problem),
-    /// The return to the last good commit failed.
+    /// The running commit cannot be rendered again.
     #[error("{0}")]
     Back(String),
+    /// An error of the mirror during a rollback or a rebase.
+    #[error("{0}")]
+    Repository(#[from] RepositoryError),
+    /// The mirror lacks a commit that a rollback needs.
+    #[error("{0}")]
+    MissingCommit(RepositoryError),
 }
 
 /// The reason in one word, for the condition of the source.
@@ -62,7 +68,7 @@ pub(super) fn done(outcomes: Vec<Outcome>) -> Result<(), Error> {
 }
 
 /// Imports a commit, and again at once if the head moved meanwhile. That is not a failure of the
-/// source: a revert arrives just when the cluster returns to its last good commit.
+/// source: an entry of the leader before may have been applied late.
 pub(super) async fn again_if_head_moved<F>(import: impl Fn() -> F) -> Result<(), Error>
 where
     F: Future<Output = Result<(), Error>>,

@@ -51,9 +51,11 @@ mod remote_file;
 mod rendered_commit;
 mod rendered_kustomizations;
 mod renew;
+mod repository;
 mod request_body;
 mod resume;
 mod reviews;
+mod rollback;
 mod rotation;
 mod sealed;
 mod signer;
@@ -62,6 +64,7 @@ mod sources;
 mod stalled;
 mod store;
 mod units;
+mod unpushed;
 mod vet;
 mod webhooks;
 
@@ -353,8 +356,6 @@ impl Server {
         for receiver in receivers {
             loops.spawn(receiver.run(store.clone(), notices.clone(), stop.clone()));
         }
-        let main = MAIN_SOURCE.to_owned();
-        loops.spawn(export::take_back(store.clone(), mirror.clone(), main, stop.clone()));
         let commits_max = config.source.status_commits_max.and_then(std::num::NonZero::new);
         let exporter = export::Exporter::new(store.clone(), mirror, exports, hearers, commits_max);
         loops.spawn(exporter.run(stop.clone()));

@@ -9,10 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
 use model::{CommitId, Key, Problem, Timestamp};
 use plan::{
-    delivery::{
-        freeze,
-        intake::{self, Candidate},
-    },
+    delivery::{freeze, intake::Candidate},
     forecast,
 };
 use report::{ObjectLine, PlacedPods, PlanReport, UnplacedPods};
@@ -73,9 +70,9 @@ impl Importer {
             None if look == Look::Pushed => (Merged::As(commit.clone()), Scope::Plan),
             None => (Merged::As(commit.clone()), Scope::Unsigned),
             Some(base) => {
-                let (mirror, tip) = (self.mirror.clone(), commit.clone());
-                let merge = move || mirror.merged(&base, &tip);
-                (tokio::task::spawn_blocking(merge).await??, Scope::Unsigned)
+                let tip = commit.clone();
+                let merged = self.in_repository(view, move |r| r.mirror.merged(&base, &tip));
+                (merged.await??, Scope::Unsigned)
             }
         };
         let commit = match what {
@@ -93,17 +90,15 @@ impl Importer {
 
 /// The plan of a candidate. A candidate with problems gets only the problems: files that could not
 /// be read would look like deletions.
-fn plan_of(view: &View, candidate: Candidate, now: Timestamp) -> PlanReport {
+pub(super) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> PlanReport {
+    let mut wanted = std::mem::take(&mut candidate.wanted);
+    wanted.retain(|desired| !candidate.skips(desired));
     let commit = Some(candidate.commit.to_string());
-    let Candidate { problems, mut warnings, mut wanted, deletes, held, .. } = candidate;
+    let Candidate { problems, mut warnings, deletes, held, .. } = candidate;
     warnings
         .extend(held.map(|hold| Problem { message: freeze::words(&hold), ..Problem::default() }));
     if !problems.is_empty() {
         return PlanReport { commit, problems, warnings, ..PlanReport::default() };
-    }
-    let hooks = intake::runs_hooks(view, &wanted, &deletes);
-    if !hooks {
-        wanted.retain(|desired| kinds::order(&desired.object).hook.is_none());
     }
     let mut plan = report::diff(view, &wanted, &deletes);
     plan.hooks = report::hooks(&wanted);

@@ -17,7 +17,7 @@ use crate::{import_error::Error, rendered_commit::RenderedCommit};
 pub(super) type SharedSignature = Arc<Mutex<Option<Signature>>>;
 
 /// The purpose for which a commit is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     /// To make the commit the head.
     Changed,
@@ -25,8 +25,13 @@ pub(super) enum Scope {
     Plan,
     /// To plan its changes without checking the signature; the result is not kept.
     Unsigned,
-    /// To make the commit the head again: it was checked when it first ran.
+    /// To restore objects of the running commit, which was checked when it was admitted.
     Again,
+    /// To make an automatic rollback the head: the cluster trusts its own commit.
+    Own,
+    /// To make unpushed commits the head after they were rebased on this tip. The signature and the
+    /// trailers of the tip count.
+    Rebased(CommitId),
 }
 
 /// The signature of a commit, and whether it is trusted.
@@ -90,7 +95,7 @@ pub(super) fn candidate(
     view: &View,
     (name, spec): (&str, &GitSourceSpec),
     (trust, seen_at): (Trust, Timestamp),
-    scope: Scope,
+    scope: &Scope,
 ) -> Result<Candidate, Error> {
     let facts = reader.commit(known.commit())?;
     let mut facts = Facts {
@@ -109,8 +114,13 @@ pub(super) fn candidate(
         trailers: facts.trailers,
         seen_at,
     };
-    if scope == Scope::Again {
-        intake::again(&mut facts);
+    match scope {
+        Scope::Again => intake::again(&mut facts),
+        Scope::Rebased(tip) => {
+            facts.trailers = reader.commit(tip)?.trailers;
+            facts.spec.signed_by = None;
+        }
+        _ => {}
     }
     let suspects = known.suspects(view, name);
     let problems = [known.problems(), trust.problems].concat();

@@ -17,8 +17,7 @@ use tokio::task::{Id, JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Store, clock, export::take_back, follow::SourceImporter, import::Importer, keys_of, reference,
-    sealed::Opener,
+    Store, clock, follow::SourceImporter, import::Importer, keys_of, reference, sealed::Opener,
 };
 
 /// The folder with the mirrors of these sources, in the folder of the server.
@@ -126,13 +125,8 @@ impl Sources {
         let importer = self.importer(name, &wanted).await.map(SourceImporter::new);
         let task = match importer.clone() {
             Ok(importer) => {
-                let (store, mirror) = (self.store.clone(), importer.top().mirror.clone());
-                let back = take_back(store, mirror, name.to_owned(), stop.clone());
                 let stop = stop.clone();
-                let both = async move {
-                    tokio::join!(importer.run(stop), back);
-                };
-                Some(running.spawn(both).id())
+                Some(running.spawn(async move { importer.run(stop).await }).id())
             }
             Err(why) => {
                 tracing::warn!(event = "source not followed", source = name, why);

@@ -11,17 +11,22 @@ use std::{
 
 use git::{At, FolderId, Reader};
 use kinds::{GitSource, GitSourceSpec};
-use lead::{DueUnit, KeepWork, UnitFiles, UnitsRound, UnitsWork};
+use lead::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key, Problem};
 use plan::delivery::{
-    recall::PreviousCluster,
+    intake::is_news,
     units::{self, Folder, Tip},
+    unpushed::{self, PendingPush},
 };
 use render::{Ignore, Layout};
 use state::View;
 use tokio::task::JoinSet;
 
-use super::{clock, import::Importer};
+use super::{
+    clock,
+    import::{Importer, Webhooks},
+    unpushed::{AfterPush, RebaseOutcome},
+};
 use crate::{
     import_error::{Error, again_if_head_moved, done},
     read_commit::{Scope, SharedSignature, Trust, trust_of},
@@ -111,15 +116,45 @@ impl Units {
         importer
     }
 
-    /// Holds a unit at its running commit. Returns the commit from which the unit cannot return.
-    pub(super) async fn keep(&self, unit: &str, work: KeepWork) -> Option<CommitId> {
+    /// The importer of a unit that exists.
+    pub(super) fn unit(&self, name: &str) -> Option<Arc<Importer>> {
+        Some(self.importer(name, &self.view().get::<GitSource>("", name)?.spec))
+    }
+
+    /// Pushes the unpushed commits of a unit, after a rebase if other folders have changed.
+    pub(super) async fn push(&self, unit: &Importer, push: &PendingPush) -> Result<(), Error> {
+        // A tip from before the push must not be judged after it.
+        let _turn = self.top.turn.lock().await;
+        self.lock().fetched = None;
+        let after = unit.push_pending(push).await?;
+        if after == AfterPush::Rest {
+            return Ok(());
+        }
+        let tip = self.look_in_turn().await?;
         let view = self.view();
-        let source = view.get::<GitSource>("", unit)?;
-        self.importer(unit, &source.spec).keep(work).await
+        let status = |name: &str| view.get::<GitSource>("", name).map(|source| &source.status);
+        // The source checks signatures and dependencies for all its units.
+        if status(&self.top.name).and_then(|s| s.admitted_commit.as_deref()) != Some(tip.as_str()) {
+            return Ok(());
+        }
+        if after == AfterPush::Abandon {
+            return unit.abandon_unpushed(&tip).await;
+        }
+        let judged = status(&unit.name).and_then(|s| s.judged.as_ref()?.commit.as_deref());
+        if judged == Some(tip.as_str()) || unpushed::of(&view, &unit.name).is_none() {
+            return Ok(());
+        }
+        let _unit_turn = unit.turn.lock().await;
+        unit.consider(&tip).await
     }
 
     /// Fetches from the remote, and judges its tip for every unit that the tip concerns.
     pub(super) async fn look(&self) -> Result<CommitId, Error> {
+        let _turn = self.top.turn.lock().await;
+        self.look_in_turn().await
+    }
+
+    async fn look_in_turn(&self) -> Result<CommitId, Error> {
         let tip = self.top.fetch().await?.tip;
         self.lock().fetched = Some(tip.clone());
         self.take(&tip).await?;
@@ -128,10 +163,11 @@ impl Units {
 
     /// Judges the last tip again; returns whether that succeeded.
     pub(super) async fn again(&self) -> bool {
+        let _turn = self.top.turn.lock().await;
         let tip = self.lock().fetched.clone();
         let ended = match tip {
             Some(tip) => self.take(&tip).await,
-            None => self.look().await.map(drop),
+            None => self.look_in_turn().await.map(drop),
         };
         if let Err(error) = &ended {
             tracing::warn!(event = "units not looked at", source = self.top.name, %error);
@@ -293,6 +329,14 @@ impl Units {
     ) -> Result<(), Error> {
         let Some(importer) = self.known(unit) else { return Ok(()) };
         let _turn = importer.turn.lock().await;
+        importer.confirm_pushed(tip).await?;
+        let view = self.view();
+        if unpushed::of(&view, &unit.name).is_some_and(|all| all.base == tip.as_str())
+            && !is_news(&view, &unit.name, tip, clock::now())
+        {
+            return Ok(());
+        }
+        let RebaseOutcome::TipAlone(first) = importer.rebase(tip).await? else { return Ok(()) };
         let view = self.view();
         let mut candidate = importer.read(tip, &view, clock::now(), Scope::Changed).await?;
         units::hand_over(&mut candidate, taken);
@@ -300,7 +344,7 @@ impl Units {
             return Ok(());
         }
         tracing::info!(event = "commit seen", source = unit.name, commit = %tip);
-        importer.settle(&view, candidate, &PreviousCluster::default()).await
+        importer.admit(&view, candidate, first, Webhooks::Required).await.map(drop)
     }
 }
 

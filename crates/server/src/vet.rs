@@ -43,7 +43,7 @@ pub fn judge(
     let spec = GitSourceSpec { path: root.to_owned(), ..GitSourceSpec::default() };
     let (source, trust) = ((MAIN_SOURCE, &spec), (Trust::default(), now));
     let view = state.state.view().clone();
-    let found = candidate(&desk.reader()?, &known, &view, source, trust, Scope::Plan)?;
+    let found = candidate(&desk.reader()?, &known, &view, source, trust, &Scope::Plan)?;
     let mut problems = found.problems.clone();
     let clashes = plan::clashes(&view, &found.wanted, &[]);
     if problems.is_empty() {

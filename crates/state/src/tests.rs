@@ -575,6 +575,7 @@ fn adopt(id: char, base: Option<char>, upserts: &[Object], part: u32, parts: u32
             ended: None,
             digest: "1".into(),
             manifest_hash: Default::default(),
+            rollouts: Default::default(),
         },
     };
     Command::Adopt(Box::new(Adopt {

@@ -145,6 +145,10 @@ pub struct Origin {
     /// restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<Ending>,
+    /// For a workload, ConfigMap or Secret: the commits that changed its pod template or its data
+    /// since it was last rolled out successfully, oldest first.
+    #[serde(default, skip_serializing_if = "<[CommitId]>::is_empty")]
+    pub rollouts: Box<[CommitId]>,
 }
 
 /// The ending of an object that runs to completion.

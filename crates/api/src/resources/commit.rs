@@ -239,6 +239,9 @@ fn failure(
             let why = format!("it {from}, and the commit was not taken: {text}");
             Failure::refused(info, &key.name, &why)
         }
+        CommitFailure::OverQuota(text) => {
+            Failure::of(StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", text)
+        }
         CommitFailure::Unavailable(text) => Failure::of(
             StatusCode::SERVICE_UNAVAILABLE,
             "ServiceUnavailable",

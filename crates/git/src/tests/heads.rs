@@ -34,9 +34,8 @@ fn the_branch_that_head_names_is_followed_and_written_to() {
     assert_eq!(mirror.followed(), None, "nobody was asked yet");
     let tip = mirror.fetch(WITHIN).unwrap().tip;
     assert_eq!(mirror.followed().as_deref(), Some("refs/heads/trunk"));
-    let changes = BTreeMap::from([("b.yaml".to_owned(), Some(b"b".to_vec()))]);
-    let us = person();
-    mirror.change(&tip, &changes, &message("change"), &us, &us, WITHIN).unwrap();
+    let commit = super::local_commits::write(&mirror, &tip, "b.yaml", "b");
+    mirror.deliver(&tip, &commit, WITHIN).unwrap();
     let branches = git(&world.origin(), &["for-each-ref", "--format=%(refname:short)"]);
     assert_eq!(branches, "dev\ntrunk");
     assert_eq!(git(&world.origin(), &["rev-list", "--count", "trunk"]), "2");

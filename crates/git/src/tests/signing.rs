@@ -219,15 +219,16 @@ fn what_we_write_is_signed_and_git_says_so_too() {
     let keys = Keys::read("", "", "", Some(&key)).unwrap();
     let mirror = world.mirror("mirror").signing(Some(key));
     mirror.fetch(WITHIN).unwrap();
-    let pushed = mirror.revert(&bad, &message("Revert"), &person(), &person(), WITHIN).unwrap();
+    let commit = super::local_commits::write(&mirror, &bad, "a.yaml", "a");
+    mirror.deliver(&bad, &commit, WITHIN).unwrap();
     let reader = mirror.reader().unwrap();
-    let signed = reader.signed(&keys, &pushed.commit, Some(&bad), None, Some(NOW)).unwrap();
+    let signed = reader.signed(&keys, &commit, Some(&bad), None, Some(NOW)).unwrap();
     let by = signed.unwrap().remove(0).by.unwrap();
     assert!(by.is_ours);
     let signers = world.dir.path().join("signers");
     fs::write(&signers, format!("mainstay@example.org {}", public(&path))).unwrap();
     let config = format!("gpg.ssh.allowedSignersFile={}", signers.display());
-    git(&world.origin(), &["-c", &config, "verify-commit", pushed.commit.as_str()]);
+    git(&world.origin(), &["-c", &config, "verify-commit", commit.as_str()]);
     // Keys that cannot sign are refused when they are loaded.
     let rsa = SigningKey::read(&world.key("rsa", "rsa")).unwrap_err();
     assert!(rsa.contains("ssh-keygen -t ed25519"), "{rsa}");

@@ -7,7 +7,7 @@ use model::{CommitName, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::OnFailure;
+use super::{CommitRollout, OnFailure, UnpushedCommits};
 use crate::{CommitTally, Kind, field::Check};
 
 /// A Git commit that the cluster has seen. Its name is the full id; for a source other than `main`,
@@ -126,8 +126,18 @@ pub struct CommitStatus {
     /// The generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The failure of the rollout, after which the cluster returned to an earlier commit. The
-    /// commit is not run again.
+    /// The rollout of the workloads that the commit changed; absent unless the commit was admitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<CommitRollout>,
+    /// The commits up to this one that are not pushed yet; only on the running commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unpushed: Option<UnpushedCommits>,
+    /// The objects that rollbacks removed from Git and kept in the cluster because they may hold
+    /// data, as `Kind.group/namespace/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained: Vec<String>,
+    /// The failure of the rollout, for which the commit is rolled back. The commit is not run
+    /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<CommitFailure>,
     /// The freeze that holds the commit, while it is held.
@@ -155,7 +165,7 @@ pub struct CommitHold {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CommitFailure {
-    /// The full id of the commit to which the cluster returned.
+    /// The full id of the commit that ran before the commits at fault.
     pub good: String,
     /// The reason for the failure, in one sentence.
     pub problem: String,
@@ -163,6 +173,16 @@ pub struct CommitFailure {
     pub content: String,
     /// The files of the objects that failed.
     pub files: Vec<String>,
+    /// The full ids of the admitted commits at fault, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub commits: Vec<String>,
+    /// The workloads that failed and the configuration that they refer to, as
+    /// `Kind.group/namespace/name`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<String>,
+    /// The namespaces to which the rollback is limited, because only hooks with that scope failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<String>,
     /// The observations at the time of the failure: objects, exit codes, events.
     pub evidence: Vec<String>,
     /// The state of the revert.

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 mod commit;
 mod freeze;
 mod git_source;
+mod rollout;
 
 pub use commit::{
     Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState, CommitStatus,
@@ -24,6 +25,7 @@ pub use git_source::{
     GitReference, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus, PathDeadline,
     PruneSpec, VerifyMode, VerifySpec,
 };
+pub use rollout::{CommitPurpose, CommitRollout, RolloutState, UnpushedCommit, UnpushedCommits};
 
 /// The group of mainstay's own kinds.
 pub const GROUP: &str = "mainstay.io";
@@ -77,10 +79,10 @@ own_kind!(Freeze, "Freeze", "freezes");
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum OnFailure {
-    /// The cluster returns to the last good commit, and a revert is pushed.
+    /// The cluster applies a revert of the commit, and pushes it.
     #[default]
     Revert,
-    /// The cluster returns to the last good commit, and no revert is pushed.
+    /// The cluster applies a revert of the commit, and does not push it.
     Hold,
     /// The failed commit stays, and people decide.
     Ignore,

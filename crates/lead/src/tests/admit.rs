@@ -33,6 +33,11 @@ fn large_commit() -> Candidate {
         warnings: Vec::new(),
         repeats: None,
         held: None,
+        purpose: Default::default(),
+        hooks: Default::default(),
+        retained: Vec::new(),
+        retried_content: String::new(),
+        unpushed: None,
     }
 }
 

@@ -95,29 +95,44 @@ fn what_failed_comes_again_after_a_pause() {
     assert_eq!(name(publisher.next(view, at(2))), "show");
 }
 
-/// Must not happen: a failed commit is reverted twice, or its revert waits for a notice of Git.
-#[test]
-fn a_failed_commit_is_reverted_once() {
+/// A cluster whose running commit is unpushed, with these further fields.
+fn with_unpushed(commit: &serde_json::Value, is_rejected: bool) -> Cluster {
     let mut cluster = Cluster::web();
-    let (view, bad) = (cluster.state.view().clone(), CommitName::new("main", &first()));
-    let reverter = Reverter::new("main");
-    assert!(reverter.next(&view, at(0)).is_none() && reverter.wake_at(&view, at(0)).is_none());
-    let failure = json!({ "good": "0".repeat(40), "problem": "", "content": "", "revert": "Due" });
-    cluster.commit_status(FIRST, json!({ "state": "Degraded", "failure": failure }));
-    cluster.run(Command::Enqueue(OutboxItem::Revert(bad)));
-    let mut late = reverter.clone();
-    let view = cluster.state.view().clone();
-    assert!(matches!(reverter.next(&view, at(0)), Some(RevertWork::Push(_))));
-    late.ended(false, at(0));
-    assert!(late.next(&view, at(1)).is_none());
-    assert_eq!(late.wake_at(&view, at(1)), Some(at(2)));
-    // Its source does not revert what is another's.
-    assert!(Reverter::new("team").next(&view, at(0)).is_none());
-    let failure =
-        json!({ "good": "0".repeat(40), "problem": "", "content": "", "revert": "Pushed" });
-    cluster.commit_status(FIRST, json!({ "state": "Degraded", "failure": failure }));
-    let work = reverter.next(cluster.state.view(), at(0));
-    assert!(matches!(work, Some(RevertWork::Forget(Command::Done(_)))), "{work:?}");
+    let unpushed = json!({ "base": SECOND, "commits": [commit], "rejected": is_rejected });
+    cluster.commit_status(FIRST, json!({ "state": "Healthy", "unpushed": unpushed }));
+    cluster
+}
+
+#[test]
+fn unpushed_commits_are_pushed_at_once_and_again_after_a_pause() {
+    let mut pusher = Pusher::new("main");
+    assert_eq!(pusher.wake_at(Cluster::web().state.view(), at(0)), None);
+    let cluster = with_unpushed(&json!({ "id": FIRST }), false);
+    let view = cluster.state.view();
+    let (name, push) = pusher.next(view, at(0)).unwrap();
+    assert_eq!((push.base.as_str(), &push.commit), (SECOND, &first()));
+    pusher.tried(&name, &push, at(0));
+    assert_eq!((pusher.next(view, at(1)), pusher.wake_at(view, at(1))), (None, Some(at(2))));
+    assert_eq!(Pusher::new("team").next(view, at(0)), None);
+    let held = with_unpushed(&json!({ "id": FIRST, "held": "onFailure is hold" }), false);
+    let rejected = with_unpushed(&json!({ "id": FIRST }), true);
+    for cluster in [held, rejected] {
+        assert_eq!(Pusher::new("main").wake_at(cluster.state.view(), at(0)), None);
+    }
+}
+
+#[test]
+fn only_an_operation_is_applied_while_the_remote_is_down() {
+    let cluster = Cluster::web();
+    let after = |kind, failure: CommitFailure| {
+        let mut writer = Writer::new(Some(first()), kind);
+        assert_eq!(writer.next(cluster.state.view()), Ok(WriteWork::Push(Some(first()))));
+        writer.failed(failure).and_then(|()| writer.next(cluster.state.view()))
+    };
+    let (down, protected) = (CommitFailure::not_now("down"), CommitFailure::Forbidden("no".into()));
+    assert_eq!(after(WriteKind::Operation, down.clone()), Ok(WriteWork::Apply(first())));
+    assert_eq!(after(WriteKind::Change, down.clone()), Err(down));
+    assert_eq!(after(WriteKind::Operation, protected.clone()), Err(protected));
 }
 
 #[test]
@@ -171,20 +186,19 @@ fn a_commit_that_need_not_wait_any_more_is_judged_at_once() {
 }
 
 #[test]
-fn a_failed_commit_goes_before_all_and_is_not_tried_all_the_time() {
+fn a_rollback_that_ends_with_an_error_is_tried_again_after_a_pause() {
     let mut cluster = Cluster::web();
-    let service = key("Service/shop/web");
-    let gone = Op::Delete { key: service, uid: String::new(), grace_seconds: None };
-    cluster.run(Command::Write(vec![gone]));
     let good = "0".repeat(40);
     let failure = json!({ "good": good, "problem": "", "content": "", "revert": "Due" });
     cluster.commit_status(FIRST, json!({ "state": "Degraded", "failure": failure }));
+    let bad = CommitName::new("main", &first());
+    cluster.run(Command::Enqueue(OutboxItem::Revert(bad.clone())));
     let view = cluster.state.view();
-    let back = KeepWork::GoBack { bad: first(), good: CommitId::parse(&good).unwrap() };
+    let back = KeepWork::RollBack(bad.clone());
     let back = Some(("main".to_owned(), back));
     let mut keeper = Keeper::new("main");
     assert_eq!(keeper.next(view, at(0)), back);
-    keeper.cannot_go_back("main", &first(), at(0));
+    keeper.postpone(&bad, at(0));
     assert_eq!((keeper.next(view, at(29)), keeper.wake_at(view, at(29))), (None, Some(at(30))));
     assert_eq!(keeper.next(view, at(30)), back);
 }
@@ -208,7 +222,7 @@ fn a_lost_object_is_restored_and_again_after_ten_seconds() {
 #[test]
 fn a_write_gives_up_on_a_branch_that_keeps_moving() {
     let cluster = Cluster::web();
-    let (mut writer, mut pushes) = (Writer::new(Some(first()), false), 0);
+    let (mut writer, mut pushes) = (Writer::new(Some(first()), WriteKind::Change), 0);
     let failure = loop {
         match writer.next(cluster.state.view()) {
             Ok(WriteWork::Look) => writer.looked(Some(first())),

@@ -5,7 +5,7 @@ import { h } from '../draw.js';
 import { hrefs, section, state, table, title, when } from '../parts.js';
 import { get, query } from '../server.js';
 import { short } from '../text.js';
-import { plan } from './commit.js';
+import { plan } from '../plan.js';
 
 /** Milliseconds between two looks: a pushed branch changes nothing in the cluster. */
 const EVERY_MS = 15_000;

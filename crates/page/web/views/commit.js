@@ -5,14 +5,13 @@ import { h } from '../draw.js';
 import {
   commitLink,
   commitTone,
-  objectLink,
   problems,
   section,
   state,
-  table,
   title,
   when,
 } from '../parts.js';
+import { plan } from '../plan.js';
 import { get, query } from '../server.js';
 import { clock, span, words } from '../text.js';
 
@@ -37,7 +36,7 @@ export const commit = {
           'span',
           { class: 'buttons' },
           isMain &&
-            (line.running ? actions.revert() : line.state !== 'Refused' && actions.goBackTo(line.commit)),
+            (line.running ? actions.revert() : line.state !== 'Refused' && !line.failure && actions.goBackTo(line.commit)),
           isMain && canBeApproved(line) ? actions.approve(line.commit) : null,
         ),
       ),
@@ -47,7 +46,7 @@ export const commit = {
         h(
           'div',
           { class: 'headline' },
-          state(commitTone(line), line.failure ? 'Taken back' : line.state),
+          state(commitTone(line), line.failure ? 'Rolled back' : line.state),
           line.running ? h('span', { class: 'tag' }, 'runs') : null,
         ),
         steps(line.steps),
@@ -56,7 +55,7 @@ export const commit = {
       facts(line, source),
       line.problems.length ? section('Problems', problems(line.problems)) : null,
       line.warnings?.length ? section('Warnings', problems(line.warnings, 'Warnings')) : null,
-      line.failure ? section('Why it was taken back', failure(line.failure, source)) : null,
+      line.failure ? section('Why it was rolled back', failure(line.failure, source)) : null,
       section(
         'Difference',
         difference.error ? h('p', { class: 'empty' }, difference.error.message) : plan(difference),
@@ -117,13 +116,13 @@ function facts(line, source) {
 
 /** What became of the revert of a commit that failed; the commit's id follows. */
 const REVERTS = {
-  Due: 'Its revert is not pushed yet.',
+  Due: 'Its revert is not pushed yet:',
   Pushed: 'This commit reverts it:',
   Proposed: 'The branch did not take the revert, which waits for a person:',
   Overtaken: 'Another commit came first:',
 };
 
-function failure({ good, problem, evidence, files, revert, commit: next, why }, source) {
+function failure({ problem, evidence, files, revert, commit: next, why }, source) {
   return [
     h('p', problem),
     evidence.length
@@ -141,69 +140,8 @@ function failure({ good, problem, evidence, files, revert, commit: next, why }, 
       : null,
     h(
       'p',
-      'The cluster went back to ',
-      commitLink(good, source),
-      '. ',
-      REVERTS[revert] ?? why,
+      REVERTS[revert] ?? `Its revert is not pushed (${why}):`,
       next ? [' ', commitLink(next, source), '.'] : null,
     ),
   ];
-}
-
-/** What a commit changes: objects, their fields, and the pods that follow. */
-export function plan(report) {
-  const rows = [
-    ...report.added.map((line) => ({ sign: '+', line })),
-    ...report.changed.map((line) => ({ sign: '~', line, fields: line.fields })),
-    ...report.pruned.map((line) => ({ sign: '−', line })),
-  ];
-  const looks = { '+': ['added', 'new'], '~': ['changed', 'changed'], '−': ['removed', 'deleted'] };
-  const change = ({ path, old, new: next }) =>
-    h('li', { key: path }, h('code', path), ' ', h('del', value(old)), ' → ', h('ins', value(next)));
-  const one = ({ sign, line, fields = [] }) =>
-    h(
-      'li',
-      { key: `${sign}${line.object}`, class: looks[sign][0] },
-      h('span', { class: 'sign', title: looks[sign][1] }, sign),
-      ' ',
-      line.object.split(' ')[0],
-      ' ',
-      objectLink(line.object),
-      h('code', { class: 'quiet' }, ` ${line.file}:${line.line}`),
-      fields.length ? h('ul', fields.map(change)) : null,
-    );
-  const pods = (report.placed ?? []).map(({ object, node, pods: number }) => ({
-    key: `${object} ${node}`,
-    cells: [object, node, number],
-  }));
-  const nowhere = (report.unplaced ?? []).map(({ object, pods: number, reason }) => ({
-    key: `${object} ${reason}`,
-    cells: [object, `nowhere: ${reason}`, number],
-  }));
-  return [
-    report.problems.length ? [h('p', 'The cluster would refuse it:'), problems(report.problems)] : null,
-    report.warnings.length ? problems(report.warnings, 'Warnings') : null,
-    rows.length
-      ? h('ul', { class: 'changes' }, rows.map(one))
-      : report.problems.length
-        ? null
-        : h('p', { class: 'empty' }, 'It changes no object.'),
-    pods.length || nowhere.length
-      ? table({
-          caption: 'New pods',
-          columns: ['Workload', 'Node', ['Pods', 'number']],
-          rows: [...nowhere, ...pods],
-        })
-      : null,
-    report.restarts.length ? h('p', `Pods that it replaces: ${report.restarts.join(', ')}`) : null,
-  ];
-}
-
-/** Most characters of one value; the commit has the others. */
-const VALUE_MAX = 200;
-
-function value(any) {
-  if (any === undefined) return '(none)';
-  const text = JSON.stringify(any);
-  return text.length > VALUE_MAX ? `${text.slice(0, VALUE_MAX)}…` : text;
 }

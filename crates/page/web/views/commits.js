@@ -60,7 +60,7 @@ export function commitRows(lines, whole, source = 'main') {
       cells: [
         h('a', { class: 'id', href: hrefs.commit(line.commit, source) }, short(line.commit)),
         [
-          state(commitTone(line), line.failure ? 'Taken back' : line.state),
+          state(commitTone(line), line.failure ? 'Rolled back' : line.state),
           line.running ? h('span', { class: 'tag' }, 'runs') : null,
         ],
         h('span', { class: 'clip' }, line.subject),

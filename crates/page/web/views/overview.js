@@ -99,7 +99,7 @@ function newest([line, ...older], status) {
     h(
       'div',
       { class: 'headline' },
-      state(commitTone(line), line.failure ? 'Taken back' : line.state),
+      state(commitTone(line), line.failure ? 'Rolled back' : line.state),
       h('a', { class: 'subject', href: hrefs.commit(line.commit) }, line.subject),
     ),
     h(

@@ -1,12 +1,15 @@
 //! A rendered commit compared with State: its objects, its changes, and its `Commit` object.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::{
     api::core::v1::Service,
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
-use kinds::{Commit, CommitHold, CommitSpec, CommitStatus, CommitTally, Hook, OnFailure};
+use kinds::{
+    Commit, CommitHold, CommitPurpose, CommitSpec, CommitStatus, CommitTally, Hook, OnFailure,
+    UnpushedCommits,
+};
 use model::{CommitId, CommitName, Key, Object, ObjectError, Problem, Timestamp};
 use state::{DesiredObject, Origin, View};
 
@@ -55,9 +58,25 @@ pub struct Candidate {
     pub repeats: Option<CommitId>,
     /// The freeze that the commit has to wait for.
     pub held: Option<CommitHold>,
+    /// The purpose of the commit.
+    pub purpose: CommitPurpose,
+    /// The hooks among `wanted` that the commit writes: it runs those that have not ended.
+    pub hooks: BTreeSet<Key>,
+    /// The objects that rollbacks have retained, including this one if it is a rollback.
+    pub retained: Vec<String>,
+    /// The digest of the commit's objects, if an earlier rollout of them failed.
+    pub retried_content: String,
+    /// The commits up to this one that are not on the branch.
+    pub unpushed: Option<UnpushedCommits>,
 }
 
 impl Candidate {
+    /// Whether an object of the commit is a hook that does not run with it.
+    pub fn skips(&self, desired: &DesiredObject) -> bool {
+        let runs = self.hooks.contains(desired.object.key()) && desired.origin.ended.is_none();
+        hook(desired).is_some() && !runs
+    }
+
     /// The commit's name: its source and its id.
     pub fn name(&self) -> CommitName {
         CommitName::new(&self.spec.source, &self.commit)
@@ -98,17 +117,6 @@ pub(super) fn hook(desired: &DesiredObject) -> Option<Hook> {
     kinds::order(&desired.object).hook
 }
 
-/// Whether a commit runs its hooks: it changes an object, and not only the object's file or line.
-pub fn runs_hooks(view: &View, wanted: &[DesiredObject], deletes: &[Key]) -> bool {
-    let is_new = |desired: &DesiredObject| {
-        let key = desired.object.key();
-        let is_unchanged = view.origin(key).is_some_and(|o| o.has_same_manifest(&desired.origin));
-        let done = view.origin(key).is_some_and(|o| o.ended.is_some());
-        !is_unchanged || !done && view.object(key).is_none_or(Object::is_terminating)
-    };
-    !deletes.is_empty() || wanted.iter().any(is_new)
-}
-
 /// Whether State has the whole commit already.
 pub(super) fn changes_nothing(view: &View, candidate: &Candidate) -> bool {
     candidate.deletes.is_empty() && candidate.left.is_empty() && changed(view, candidate).is_empty()
@@ -116,9 +124,8 @@ pub(super) fn changes_nothing(view: &View, candidate: &Candidate) -> bool {
 
 /// The objects that a commit changes, in the order in which they are applied.
 pub(super) fn changed<'a>(view: &View, candidate: &'a Candidate) -> Vec<&'a DesiredObject> {
-    let hooks = runs_hooks(view, &candidate.wanted, &candidate.deletes);
     let is_due = |d: &&DesiredObject| match hook(d) {
-        Some(_) => hooks,
+        Some(_) => candidate.hooks.contains(d.object.key()),
         None => differs(view, d),
     };
     let mut changed: Vec<&DesiredObject> = candidate.wanted.iter().filter(is_due).collect();

@@ -11,31 +11,32 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Condition as SourceCondition,
 };
 use kinds::{
-    Apply, Commit, CommitChanges, CommitState, CommitStatus, CommitTimings, GitSource,
-    GitSourceSpec, HookPhase, Kinds, PruneSpec,
+    Apply, Commit, CommitChanges, CommitPurpose, CommitRollout, CommitState, CommitStatus,
+    CommitTimings, GitSource, GitSourceSpec, Kinds,
 };
 use model::{
     CommitId, CommitName, GroupKind, Key, Object, ObjectError, Problem, RequestId, Seal, Timestamp,
 };
-use render::{Manifests, PruneOptions, RenderedObject};
+use render::{Manifests, RenderedObject};
 use smol_str::SmolStr;
 use state::{
-    Adopt, Command, DesiredObject, ENTRY_BYTES_MAX, Ending, Entry, Expect, MAIN_SOURCE, Op, Origin,
-    OutboxItem, Part, View,
+    Adopt, Command, DesiredObject, ENTRY_BYTES_MAX, Entry, Expect, MAIN_SOURCE, Op, Origin,
+    OutboxItem, Outcome, Part, Refusal, State, View,
 };
 
 pub use super::{
-    candidate::{Candidate, Facts, differs, runs_hooks},
+    candidate::{Candidate, Facts, differs},
     commit_policy::GIT_WRITER,
 };
 use super::{
     commit_policy, deadline,
+    deletion::{self, Pruning, Removal},
     failure::{self, FAILED_BEFORE, RETRY_TRAILER},
-    freeze, source_order, source_policy,
+    freeze, hook_selection, purpose, rollout, source_order, source_policy,
 };
 use crate::{
     condition,
-    delivery::candidate::{changed, first_seen, hook, record, status_of},
+    delivery::candidate::{changed, first_seen, record, status_of},
     order, storage,
     workloads::autoscaler,
 };
@@ -43,6 +44,13 @@ use crate::{
 /// Whether the newest commit of a source is new: it does not run, was not refused, has not failed,
 /// and is not held.
 pub fn is_news(view: &View, source: &str, tip: &CommitId, now: Timestamp) -> bool {
+    let head = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
+    let unpushed = head.and_then(|head| head.status.unpushed.as_ref());
+    let is_judged =
+        || view.get::<GitSource>("", source).is_none_or(|s| source_policy::is_judged(source, s));
+    if unpushed.is_some_and(|unpushed| unpushed.base == tip.as_str()) && is_judged() {
+        return false;
+    }
     if source != MAIN_SOURCE {
         return source_policy::is_news(view, source, tip, now);
     }
@@ -67,7 +75,10 @@ pub fn candidate(
     suspects: Option<&BTreeSet<Key>>,
     mut problems: Vec<Problem>,
 ) -> Candidate {
-    if failure::is_own_revert(view, &facts.commit, &facts.trailers) {
+    let purpose = purpose::of(view, &facts);
+    if purpose == CommitPurpose::Rollback
+        && purpose::trailer(&facts.trailers, purpose::REVERT_TRAILER).is_some()
+    {
         again(&mut facts);
     }
     let Facts { commit, spec, trailers, seen_at } = facts;
@@ -90,19 +101,29 @@ pub fn candidate(
     if name == MAIN_SOURCE {
         problems.extend(source_order::problems(manifests));
     }
-    let (mut deletes, mut left) = (Vec::new(), Vec::new());
+    let mut pruning = Pruning::default();
     if problems.is_empty() {
-        match prune(view, name, manifests, suspects, &trailers, &source.prune) {
-            Ok(keys) => (deletes, left) = keys,
-            Err(problem) => problems.push(problem),
-        }
+        let (keys, owned) = removed(view, name, manifests, suspects);
+        let removal = Removal {
+            keys,
+            owned,
+            remaining: manifests.len(),
+            trailers: &trailers,
+            spec: &source.prune,
+            retains_data: purpose::declared(&trailers) == CommitPurpose::Rollback,
+            is_unlimited: purpose == CommitPurpose::Rollback,
+        };
+        pruning = deletion::prune(view, removal);
     }
+    let Pruning { mut deletes, left, retained, .. } = pruning;
+    problems.extend(pruning.problems);
     let on_failure = failure::on_failure(&trailers).unwrap_or_else(|problem| {
         problems.push(problem);
         None
     });
     let mut wanted = wanted(manifests, (name, &commit), suspects, &scaled);
     wanted.retain(|desired| is_applied(view, desired));
+    let hooks = hook_selection::select(view, purpose, &mut wanted, &mut deletes);
     problems.extend(storage::scaled_away(view, &wanted, &trailers));
     let touched = wanted.iter().filter(|desired| differs(view, desired));
     let deadline = deadline::of(view, source, &trailers, touched, deletes.iter());
@@ -117,7 +138,7 @@ pub fn candidate(
         problems.extend(source_policy::not_allowed(view, source, changed, &deletes));
     }
     let mut warnings = manifests.warnings();
-    warnings.extend(left.iter().filter_map(|key| stays(view, key)));
+    warnings.extend(pruning.warnings);
     let changed = wanted.iter().filter(|desired| differs(view, desired));
     warnings.extend(changed.filter_map(readable));
     if problems.is_empty() {
@@ -127,14 +148,21 @@ pub fn candidate(
         problems.extend(judged.problems);
         warnings.extend(judged.warnings);
     }
-    let repeats = failure::repeated(view, manifests, &CommitName::new(name, &commit), &trailers);
-    let repeats = repeats.filter(|_| problems.is_empty());
+    let repetition = failure::repeated(view, manifests, &CommitName::new(name, &commit));
+    let may_repeat = purpose == CommitPurpose::Operation || failure::asks_retry(&trailers);
+    let repeats = repetition.as_ref().filter(|_| problems.is_empty() && !may_repeat);
+    let repeats = repeats.map(|repetition| repetition.commit.clone());
     problems.extend(repeats.as_ref().map(|earlier| failure::repeats(view, name, earlier)));
     problems.sort();
     let held = freeze::hold(view, (name, manifests), (&wanted, &deletes), &trailers, seen_at);
     let mut candidate = Candidate {
         held: held.filter(|_| problems.is_empty()),
         repeats,
+        purpose,
+        hooks,
+        retained: deletion::still_retained(view, name, &retained, |key| manifests.contains(key)),
+        retried_content: repetition.map(|repetition| repetition.content).unwrap_or_default(),
+        unpushed: None,
         spec,
         seen_at,
         deadline_seconds: deadline,
@@ -227,6 +255,7 @@ fn wanted(
             ended: None,
             digest: format!("{:032x}", found.digest),
             manifest_hash: found.manifest_hash,
+            rollouts: Box::default(),
         },
         object: found.object,
     };
@@ -264,13 +293,6 @@ fn is_applied(view: &View, desired: &DesiredObject) -> bool {
     }
 }
 
-/// The warning that an object stays although its file is gone.
-fn stays(view: &View, key: &Key) -> Option<Problem> {
-    let origin = view.origin(key)?;
-    let message = format!("{key} stays, as its annotations ask for; no commit owns it any more");
-    Some(Problem { file: origin.file.clone(), line: origin.line, message, ..Problem::default() })
-}
-
 /// The warning about a Secret that everybody can read in Git, with the command that seals it.
 fn readable(desired: &DesiredObject) -> Option<Problem> {
     let (key, origin) = (desired.object.key(), &desired.origin);
@@ -291,43 +313,27 @@ fn readable(desired: &DesiredObject) -> Option<Problem> {
     Some(Problem { file, line: origin.line, message, ..Problem::default() })
 }
 
-/// The objects that the commit deletes, and the objects that stay because their annotations ask for
-/// it. Only `suspects` are compared, or else all objects of the source. The objects of a source
-/// that is no longer followed count as well.
-fn prune(
+/// The objects that a source owns and its commit no longer has, with those of the sources among
+/// them, and the number of all objects that these sources own. Only `suspects` are compared, or
+/// else all objects of the source.
+fn removed(
     view: &View,
     source: &str,
     manifests: &Manifests,
     suspects: Option<&BTreeSet<Key>>,
-    trailers: &[(String, String)],
-    spec: &PruneSpec,
-) -> Result<(Vec<Key>, Vec<Key>), Problem> {
+) -> (Vec<Key>, usize) {
     let is_gone = |key: &&Key| view.origin_in(source, key).is_some() && !manifests.contains(key);
     let mut gone: Vec<Key> = match suspects {
         Some(keys) => keys.iter().filter(is_gone).cloned().collect(),
         None => view.origins_in(source).map(|(key, _)| key).filter(is_gone).cloned().collect(),
     };
-    let kept = |key: &Key| view.object(key).is_some_and(|object| kinds::order(object).keep);
-    let left: Vec<Key> = gone.extract_if(.., |key| kept(key)).collect();
     if gone.is_empty() {
-        return Ok((gone, left));
+        return (gone, 0);
     }
     let of_guests = source_policy::left_behind(view, &gone);
     let owned = view.origins_in(source).count() + of_guests.len();
     gone.extend(of_guests);
-    let usual = PruneOptions::default();
-    let options = PruneOptions {
-        share_percent_max: spec
-            .share_percent_max
-            .map_or(usual.share_percent_max, |share| share as usize),
-        disabled: spec.disabled,
-        ..usual
-    };
-    let approved = failure::brought_back(view, source, &gone);
-    let with_data = storage::with_data(view, &gone);
-    let gone = render::Deletions { keys: gone, approved, with_data };
-    let deletes = render::prune_guard(gone, (owned, manifests.len()), trailers, options)?;
-    Ok((deletes, left))
+    (gone, owned)
 }
 
 /// The command that writes the newest commit of the remote into the GitSource; `None` when the
@@ -400,6 +406,14 @@ pub fn admit(
     let status = CommitStatus {
         state: CommitState::Admitted,
         changes,
+        rollout: Some(CommitRollout {
+            purpose: candidate.purpose,
+            base: view.head_of(&candidate.spec.source).map(|head| head.commit.to_string()),
+            retried_content: candidate.retried_content.clone(),
+            ..CommitRollout::default()
+        }),
+        unpushed: candidate.unpushed.clone(),
+        retained: candidate.retained.clone(),
         timings: CommitTimings {
             seen_at: Some(first_seen(view, candidate)),
             admitted_at: Some(now.0),
@@ -425,47 +439,29 @@ fn as_it_is(
     known.map(|known| record(candidate, known.status.clone())).transpose()
 }
 
-/// Adds the trailers with which a commit that ran before is admitted again without an approval.
+/// The problems for which State would refuse a commit that has passed all other checks, such as a
+/// change to an immutable field or a port that is taken.
+pub fn trial(view: &View, candidate: &Candidate) -> Vec<Problem> {
+    let problem = |message: String| vec![Problem { message, ..Problem::default() }];
+    let commands = match admit(view, candidate, candidate.seen_at) {
+        Ok(commands) => commands,
+        Err(error) => return problem(error.to_string()),
+    };
+    let outcomes = State::trial(view).apply(Entry::new(RequestId(0), candidate.seen_at, commands));
+    let refusal = outcomes.into_iter().find_map(|outcome| match outcome {
+        Outcome::Refused(Refusal::Invalid { problems }) => Some(problems),
+        Outcome::Refused(refusal) => Some(problem(refusal.to_string())),
+        Outcome::Done(_) => None,
+    });
+    refusal.unwrap_or_default()
+}
+
+/// Adds the trailers with which a commit passes a freeze and an earlier failure of its content. The
+/// cluster never approves a deletion.
 pub fn again(facts: &mut Facts) {
-    for trailer in [render::TRAILER, RETRY_TRAILER, freeze::OVERRIDE_TRAILER] {
+    for trailer in [RETRY_TRAILER, freeze::OVERRIDE_TRAILER] {
         facts.trailers.push((trailer.to_owned(), "yes".to_owned()));
     }
-}
-
-/// The commands that make a commit the head again because the rollout of `bad` failed. The commit
-/// keeps the times at which it was admitted and became healthy.
-pub fn go_back(
-    view: &View,
-    candidate: &Candidate,
-    bad: &CommitId,
-) -> Result<Vec<Command>, ObjectError> {
-    let candidate = &without_hooks(view, candidate);
-    let changed = changed(view, candidate);
-    let before = view.commit(&candidate.name());
-    let mut status = before.map(|c| c.status.clone()).unwrap_or_else(|| status_of(view, candidate));
-    status.state = CommitState::Progressing;
-    status.reason = "WentBack".to_owned();
-    // The conditions of the commit's first rollout do not hold any more.
-    status.conditions = Vec::new();
-    status.message = format!("the cluster went back to it: the rollout of {} failed", bad.short());
-    let (record, source_object) =
-        (record(candidate, status)?, source_policy::went_back(view, candidate)?);
-    Ok(adopt(view, candidate, (&record, source_object.as_ref()), &changed))
-}
-
-/// The commit to go back to. Its hooks count as done, because they have run before, and running
-/// `SyncFail` hooks of the failed commit are not deleted.
-fn without_hooks(view: &View, candidate: &Candidate) -> Candidate {
-    let mut candidate = candidate.clone();
-    for desired in candidate.wanted.iter_mut().filter(|desired| hook(desired).is_some()) {
-        desired.origin.ended = Some(Ending::Succeeded);
-    }
-    candidate.deletes.retain(|key| {
-        let live = view.object(key).filter(|live| Ending::of(live).is_none());
-        let hook = live.and_then(|live| kinds::order(live).hook);
-        hook.is_none_or(|hook| hook.phase != HookPhase::SyncFail)
-    });
-    candidate
 }
 
 /// The commands that adopt the commit, in parts that fit in log entries.
@@ -477,7 +473,11 @@ fn adopt(
 ) -> Vec<Command> {
     let source = candidate.spec.source.as_str();
     let head = view.head_of(source).map(|h| h.commit.clone());
-    let chunks = chunks(changed);
+    let chunks = chunks(changed.iter().map(|desired| {
+        let mut desired = (*desired).clone();
+        desired.origin.rollouts = rollout::assign(view, &desired, candidate.purpose);
+        desired
+    }));
     let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
     let adopt = |(i, upserts): (usize, Vec<DesiredObject>)| {
         Command::Adopt(Box::new(Adopt {
@@ -537,18 +537,18 @@ pub fn refuse(
 }
 
 /// Splits the upserts so that each part stays below half an entry; there is at least one part.
-fn chunks(changed: &[&DesiredObject]) -> Vec<Vec<DesiredObject>> {
+fn chunks(changed: impl Iterator<Item = DesiredObject>) -> Vec<Vec<DesiredObject>> {
     let mut chunks = vec![Vec::new()];
     let mut bytes = 0;
     for desired in changed {
-        let size = desired.object.bytes().len() + 256;
+        let size = desired.object.bytes().len() + 256 + 48 * desired.origin.rollouts.len();
         if bytes + size > ENTRY_BYTES_MAX / 2 && bytes > 0 {
             chunks.push(Vec::new());
             bytes = 0;
         }
         bytes += size;
         if let Some(last) = chunks.last_mut() {
-            last.push((*desired).clone());
+            last.push(desired);
         }
     }
     chunks

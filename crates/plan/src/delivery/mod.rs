@@ -14,11 +14,15 @@ pub mod drift;
 pub mod failure;
 pub mod freeze;
 pub mod intake;
+pub mod purpose;
 pub mod recall;
+pub mod repository;
+pub mod rollback;
 pub mod signatures;
 pub mod source_order;
 pub mod source_policy;
 pub mod units;
+pub mod unpushed;
 
 pub(super) mod candidate;
 pub(super) mod cause;
@@ -32,7 +36,15 @@ pub(super) mod health;
 pub(super) mod hook;
 pub(super) mod hopeless;
 pub(super) mod notices;
-pub(super) mod rollback;
+pub(super) mod rollout;
+
+mod deletion;
+mod evidence;
+mod hook_selection;
+mod revert;
+mod revert_safety;
+mod rollout_status;
+mod template;
 
 /// The key of a commit's object.
 pub(super) fn key_of(name: &CommitName) -> Key {

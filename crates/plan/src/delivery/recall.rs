@@ -156,6 +156,7 @@ mod tests {
             ended: None,
             digest: String::new(),
             manifest_hash: Default::default(),
+            rollouts: Default::default(),
         };
         let mut wanted =
             [DesiredObject { object: Object::from_value(&object).unwrap(), origin, base: None }];

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::{api::core::v1::Namespace, apimachinery::pkg::apis::meta::v1::Condition};
 use kinds::{
-    Commit, CommitState, CommitStatus, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus,
+    Commit, CommitPurpose, CommitState, CommitStatus, GitSource, GitSourceJudged, GitSourceSpec,
+    GitSourceStatus,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, ObjectError, Problem, Timestamp};
 use policy::rbac::{self, ResourceRequest, What, Who};
@@ -234,11 +235,17 @@ pub(super) fn admitted(view: &View, candidate: &Candidate) -> Result<Option<Obje
         return Ok(None);
     }
     let mut source = source_of(view, candidate);
-    source.status.observe(&candidate.commit, candidate.seen_at);
     source.status.admitted_commit = Some(candidate.commit.to_string());
-    source.status.refused_commit = None;
     source.status.deadline_seconds = candidate.deadline_seconds;
-    source.status.judged = Some(judged(view, &source, &candidate.commit));
+    let base = candidate.unpushed.as_ref().and_then(|unpushed| CommitId::parse(&unpushed.base));
+    if base.is_some() && candidate.purpose != CommitPurpose::Change {
+        // The branch has not moved, so the judgement of its tip still holds.
+        return Object::of(&source).map(Some);
+    }
+    let tip = base.as_ref().unwrap_or(&candidate.commit);
+    source.status.observe(tip, candidate.seen_at);
+    source.status.refused_commit = None;
+    source.status.judged = Some(judged(view, &source, tip));
     source.status.problems = first(&candidate.warnings).to_vec();
     Object::of(&source).map(Some)
 }
@@ -253,18 +260,6 @@ pub(super) fn held(view: &View, candidate: &Candidate) -> Result<Option<Object>,
     source.status.refused_commit = None;
     source.status.judged = Some(judged(view, &source, &candidate.commit));
     source.status.problems = first(&candidate.warnings).to_vec();
-    Object::of(&source).map(Some)
-}
-
-/// The GitSource that returns to its last good commit, with its new status; `None` for the main
-/// source. The status keeps the newest commit at the remote and the state in which that was judged.
-pub(super) fn went_back(view: &View, candidate: &Candidate) -> Result<Option<Object>, ObjectError> {
-    if candidate.name().is_main() {
-        return Ok(None);
-    }
-    let mut source = source_of(view, candidate);
-    source.status.admitted_commit = Some(candidate.commit.to_string());
-    source.status.deadline_seconds = candidate.deadline_seconds;
     Object::of(&source).map(Some)
 }
 

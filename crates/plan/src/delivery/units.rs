@@ -14,12 +14,15 @@ use model::{CommitId, Key, Object, ObjectError, Problem, Timestamp};
 use render::PruneOptions;
 use state::{Change, Command, Expect, Op, Part, View};
 
-use super::{failure::RETRY_TRAILER, freeze, source_order, source_policy};
+use super::{
+    deletion::{self, Consequences},
+    failure::RETRY_TRAILER,
+    freeze, source_order, source_policy,
+};
 use crate::{
     Controller, Inputs, Plan,
     batch::{Batch, controlled_by},
     delivery::candidate::Candidate,
-    storage,
 };
 
 /// Most units of one source. Each unit is an object with commits of its own, and all are checked
@@ -297,8 +300,11 @@ fn guard(
     let share_percent_max =
         spec.share_percent_max.map_or(usual.share_percent_max, |share| share as usize);
     let options = PruneOptions { share_percent_max, ..usual };
-    let with_data = storage::with_data(view, &keys);
-    let gone_keys = render::Deletions { keys, with_data, ..render::Deletions::default() };
+    let Consequences { with_data, problems } = deletion::consequences(view, &keys);
+    if let Some(problem) = problems.into_iter().next() {
+        return Err(problem);
+    }
+    let gone_keys = render::Deletions { keys, with_data };
     render::prune_guard(gone_keys, (owned, stays), trailers, options).map(drop).map_err(|found| {
         let names: Vec<&str> = gone.iter().map(|unit| unit.key().name.as_str()).collect();
         let message = format!("{} (the folders of {} are gone)", found.message, names.join(", "));

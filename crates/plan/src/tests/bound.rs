@@ -19,6 +19,7 @@ fn wanted(objects: &[Value]) -> Vec<DesiredObject> {
             ended: None,
             digest: String::new(),
             manifest_hash: Default::default(),
+            rollouts: Default::default(),
         },
     };
     objects.iter().enumerate().map(desired).collect()

@@ -1,203 +1,122 @@
-use expect_test::{Expect, expect};
-use kinds::{Commit, CommitFailure, GitSource, RevertState};
-use model::{CommitId, CommitName, Object};
-use serde_json::json;
-use state::{Command, Expect as Assumed, MAIN_SOURCE, Op, OutboxItem, Part};
+//! Which rollout fails, and whether it is rolled back.
+
+use kinds::{CommitState, RolloutState};
+use model::CommitName;
+use serde_json::{Value, json};
+use state::MAIN_SOURCE;
 
 use super::{
-    guest::{self, URL, done, map, saying, take, web},
+    guest::id,
     world::{World, deployment},
 };
-use crate::{
-    Rollback,
-    delivery::{
-        failure::{RevertResult, is_own_revert, revert, settle, way_back},
-        intake,
-    },
-    rollback,
-};
+use crate::delivery::{failure, rollback};
 
-fn id(digit: char) -> CommitId {
-    CommitId::parse(&digit.to_string().repeat(40)).unwrap()
-}
-
-fn named(digit: char) -> CommitName {
-    CommitName::new(MAIN_SOURCE, &id(digit))
+fn app(name: &str, image: &str) -> Value {
+    deployment(name, 1, image, json!({}))
 }
 
 /// The commit `a` runs, and the rollout of `b` does not finish.
 fn world() -> World {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
-    world.commit('a', vec![deployment("web", 1, "web:1", json!({}))], None);
+    world.commit('a', vec![app("web", "web:1")], None);
     world.roll();
-    world.commit('b', vec![deployment("web", 1, "web:2", json!({}))], Some(60));
+    world.commit('b', vec![app("web", "web:2")], Some(60));
     world.settle();
     world
 }
 
-fn put(world: &mut World, source: &GitSource) {
-    let object = Object::of(source).unwrap();
-    let put = |part| Op::Put { object: object.clone(), expect: Assumed::Any, part };
-    world.apply(vec![Command::Write(vec![put(Part::Main), put(Part::Status)])]);
-}
-
-fn failure(world: &World) -> Option<&CommitFailure> {
-    world.view().get::<Commit>("", id('b').as_str())?.status.failure.as_ref()
-}
-
-fn reverts(world: &World) -> usize {
-    world.view().outbox().filter(|(_, item)| matches!(item, OutboxItem::Revert(_))).count()
-}
-
-fn check(settled: RevertResult, expect: &Expect) {
-    let mut world = world();
-    world.live(61);
+fn after(world: &mut World, seconds: i64) {
+    world.live(seconds);
     world.settle();
-    let commands = settle(world.view(), &named('b'), settled).unwrap();
-    world.apply(commands);
-    let message = &world.view().get::<Commit>("", id('b').as_str()).unwrap().status.message;
-    let (_, end) = message.split_once("; the cluster").unwrap();
-    expect.assert_eq(end);
-    assert_eq!(revert(world.view(), &named('b')), None, "nothing is left to push");
+}
+
+/// The first digit of the commit whose rollback is due.
+fn due(world: &World) -> Option<char> {
+    rollback::due(world.view(), MAIN_SOURCE)?.id.as_str().chars().next()
+}
+
+fn rollout(world: &World, digit: char) -> RolloutState {
+    world.get_commit(digit).status.rollout.as_ref().unwrap().state
 }
 
 #[test]
-fn a_rollout_that_fails_goes_back_and_is_taken_back_once() {
+fn a_rollout_fails_at_its_deadline_and_for_good() {
     let mut world = world();
-    world.live(59);
-    world.settle();
-    assert_eq!((way_back(world.view(), MAIN_SOURCE), reverts(&world)), (None, 0));
-    world.live(2);
-    world.settle();
-    assert_eq!(way_back(world.view(), MAIN_SOURCE), Some((id('b'), id('a'))));
-    assert_eq!(reverts(&world), 1);
-    let due = revert(world.view(), &named('b')).unwrap();
-    let message = due.message(Some((&id('b'), "web: two")));
-    let lines = message.lines().filter(|line| !line.contains("web-"));
-    expect![[r#"
-        Revert "web: two"
-
-        This reverts commit bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb.
-
-        Its rollout failed (DeadlineExceeded): Deployment default/web: 1 pods of an earlier version are still there
-        The cluster went back to aaaaaaa at once.
-
-        - web.yaml:3: Deployment default/web: 1 pods of an earlier version are still there
-
-        Mainstay-Reverts: bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb
-    "#]]
-    .assert_eq(&(lines.collect::<Vec<_>>().join("\n") + "\n"));
-    // The failure is final, even when the workload becomes healthy later.
+    after(&mut world, 59);
+    assert_eq!(due(&world), None);
+    after(&mut world, 2);
+    assert_eq!(due(&world), Some('b'));
+    let failure = world.get_commit('b').status.failure.clone().unwrap();
+    assert_eq!((failure.good, failure.commits), (id('a').to_string(), vec![id('b').to_string()]));
+    assert_eq!(failure.objects, ["Deployment.apps/default/web"]);
     world.roll();
-    assert!(failure(&world).is_some());
-    assert_eq!(reverts(&world), 1);
+    assert_eq!((due(&world), world.view().due_reverts().count()), (Some('b'), 1));
 }
 
 #[test]
-fn how_a_revert_ended_is_said() {
-    let settled = |state, commit, why: &str| RevertResult { state, commit, why: why.to_owned() };
-    check(
-        settled(RevertState::Pushed, Some(id('c')), ""),
-        &expect![" went back to aaaaaaa; ccccccc takes it back"],
-    );
-    check(
-        settled(RevertState::Overtaken, Some(id('c')), ""),
-        &expect![" went back to aaaaaaa; ccccccc took its place at the source"],
-    );
-    check(
-        settled(RevertState::Proposed, Some(id('c')), "protected"),
-        &expect![
-            " went back to aaaaaaa; no revert was pushed (protected): it is proposed on the branch mainstay/revert/bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
-        ],
-    );
-    check(
-        settled(RevertState::Held, None, "read only"),
-        &expect![" went back to aaaaaaa; no revert was pushed (read only): take it back"],
-    );
-}
-
-#[test]
-fn the_source_says_what_a_failure_leads_to() {
-    for (policy, held) in [("hold", true), ("ignore", false)] {
-        let mut world = world();
-        let mut source = GitSource::named(MAIN_SOURCE);
-        source.spec.url = "file:///srv/repo.git".to_owned();
-        source.spec.on_failure = serde_json::from_value(json!(policy)).unwrap();
-        put(&mut world, &source);
-        world.live(61);
-        world.settle();
-        assert_eq!(reverts(&world), 0, "{policy} pushes nothing");
-        assert_eq!(way_back(world.view(), MAIN_SOURCE).is_some(), held, "{policy}");
-        if held {
-            // `a` runs while the source still has `b`: a rollback removes `b`, not `a`.
-            world.commit('a', vec![deployment("web", 1, "web:1", json!({}))], None);
-            source.status.observed_commit = Some(id('b').to_string());
-            put(&mut world, &source);
-            assert_eq!(rollback(world.view()), Some(Rollback::Restore(id('a'))));
-        }
-    }
-}
-
-#[test]
-fn the_first_commit_stays_as_there_is_nothing_to_go_back_to() {
-    let mut world = World::new();
-    world.commit('b', vec![deployment("web", 1, "web:2", json!({}))], Some(60));
-    world.settle();
-    world.live(61);
+fn a_later_commit_neither_extends_nor_inherits_a_failure() {
+    let mut world = world();
+    after(&mut world, 30);
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "notes"}});
+    world.commit('c', vec![app("web", "web:2"), map], Some(600));
     world.settle();
     assert_eq!(
-        (way_back(world.view(), MAIN_SOURCE), failure(&world), reverts(&world)),
-        (None, None, 0)
+        (rollout(&world, 'b'), rollout(&world, 'c')),
+        (RolloutState::Progressing, RolloutState::Complete)
     );
+    after(&mut world, 31);
+    assert_eq!(due(&world), Some('b'));
+    let later = &world.get_commit('c').status;
+    assert_eq!((later.state, later.timings.failed_at), (CommitState::Progressing, None));
 }
 
-/// Must not happen: the branch is locked because the cluster refuses its own revert, or an approval
-/// has to be given again because the cluster went back in between.
 #[test]
-fn what_was_deleted_before_a_failure_needs_no_second_approval() {
-    let mut world = guest::world(json!({ "url": URL, "deadlineSeconds": 60 }));
-    world.node("n", "8", "8Gi");
-    let text = |n: u8| format!("{}---\n", guest::MAP.replace("name: m", &format!("name: m{n}")));
-    let maps: String = (0..12).map(text).collect();
-    let (old, new) = (web("web:1"), web("web:2"));
-    let run = |world: &mut World, digit: char, files: &[(&str, &str)], yes: &[(&str, &str)]| {
-        let next = saying(world, "team", digit, files, yes);
-        assert_eq!(guest::problems(&next), "");
-        take(world, &next);
-        world.settle();
-    };
-    run(&mut world, 'b', &[("web.yaml", &old), ("m.yaml", &maps)], &[]);
-    world.roll();
-    run(&mut world, 'c', &[("web.yaml", &new)], &[("Prune-Approved", "yes")]);
-    world.live(61);
+fn all_commits_since_a_workload_was_ready_are_at_fault() {
+    let mut world = world();
+    after(&mut world, 50);
+    world.commit('c', vec![app("web", "web:3")], Some(60));
+    after(&mut world, 50);
+    assert_eq!((due(&world), rollout(&world, 'b')), (None, RolloutState::Superseded));
+    after(&mut world, 11);
+    let failure = world.get_commit('c').status.failure.clone().unwrap();
+    assert_eq!(failure.commits, ['b', 'c'].map(|digit| id(digit).to_string()));
+    assert_eq!(failure.good, id('a').to_string());
+}
+
+#[test]
+fn a_workload_without_a_good_version_is_not_rolled_back() {
+    let mut world = World::new();
+    world.commit('a', vec![app("web", "web:1")], Some(60));
+    after(&mut world, 61);
+    assert_eq!((due(&world), rollout(&world, 'a')), (None, RolloutState::Failed));
+    world.commit('b', vec![app("web", "web:2")], Some(60));
+    after(&mut world, 61);
+    assert_eq!((due(&world), rollout(&world, 'b')), (None, RolloutState::Failed));
+}
+
+#[test]
+fn a_commit_that_cannot_be_rolled_back_says_why_and_may_recover() {
+    let mut world = world();
+    after(&mut world, 61);
+    let commands = failure::abandon(world.view(), &CommitName::new(MAIN_SOURCE, &id('b')), "why");
+    world.done(commands);
     world.settle();
-    let (bad, good) = way_back(world.view(), "team").unwrap();
-    assert_eq!((&bad, &good), (&id('c'), &id('b')));
-    let again = saying(&world, "team", 'b', &[("web.yaml", &old), ("m.yaml", &maps)], &[]);
-    let commands = intake::go_back(world.view(), &again, &bad).unwrap();
-    done(&mut world, commands);
-    assert!(world.view().object(&map("m1")).is_some(), "it is back with the good commit");
+    assert_eq!((due(&world), world.view().due_reverts().count()), (None, 0));
+    assert_eq!(
+        world.get_commit('b').status.warnings[0].message,
+        "bbbbbbb was not rolled back: why"
+    );
+    world.roll();
+    assert_eq!(world.get_commit('b').status.state, CommitState::Healthy);
+}
 
-    // A commit without those objects needs no second approval for them, but one for further
-    // deletions.
-    let mended = [("web.yaml", old.as_str())];
-    assert_eq!(guest::problems(&saying(&world, "team", 'd', &mended, &[])), "");
-    // The cluster's own revert needs no approval; a trailer that names another commit has no
-    // effect.
-    let own = [("Mainstay-Reverts", format!("team.{}", id('c')))];
-    let own = own.each_ref().map(|(name, bad)| (*name, bad.as_str()));
-    let other = [("Mainstay-Reverts", format!("team.{}", id('b')))];
-    let other = other.each_ref().map(|(name, bad)| (*name, bad.as_str()));
-    let is_own = |trailers: &[(&str, &str)]| {
-        let trailers: Vec<(String, String)> =
-            trailers.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        is_own_revert(world.view(), &id('d'), &trailers)
-    };
-    assert_eq!((is_own(&own), is_own(&other), is_own(&[])), (true, false, false));
-
-    // Once another commit with these objects runs, their deletion needs an approval again.
-    run(&mut world, 'e', &[("web.yaml", &old), ("m.yaml", &maps), ("n.yaml", &text(99))], &[]);
-    let why = guest::problems(&saying(&world, "team", 'f', &mended, &[]));
-    assert!(why.contains("deletes 13 of 14 objects"), "{why}");
+#[test]
+fn the_default_target_of_a_rollback_is_the_last_successful_rollout() {
+    let mut world = world();
+    world.live(1);
+    world.commit('c', vec![app("web", "web:3")], Some(60));
+    world.settle();
+    assert_eq!(rollback::default_target(world.view()), Ok(id('a')));
+    assert!(rollback::default_target(World::new().view()).is_err());
 }

@@ -20,6 +20,7 @@ fn desired(value: &Value) -> DesiredObject {
         ended: None,
         digest: String::new(),
         manifest_hash: Default::default(),
+        rollouts: Default::default(),
     };
     DesiredObject { object: admitted(value.clone()), origin, base: None }
 }

@@ -10,8 +10,7 @@ use state::{Command, Expect as Expects, MAIN_SOURCE, Op, OutboxItem, Outcome, Pa
 use super::world::World;
 use crate::delivery::{
     candidate::{Candidate, Facts},
-    failure::{self, RevertResult},
-    intake, source_order,
+    intake, rollback, source_order, unpushed,
 };
 
 pub(super) const MAP: &str =
@@ -51,6 +50,39 @@ pub(super) fn saying(
     files: &[(&str, &str)],
     trailers: &[(&str, &str)],
 ) -> Candidate {
+    with_parents(
+        world,
+        CommitSpec { source: source.to_owned(), ..CommitSpec::default() },
+        digit,
+        files,
+        trailers,
+    )
+}
+
+/// As [`saying`], for a commit whose parent is the running commit.
+pub(super) fn child(
+    world: &World,
+    source: &str,
+    digit: char,
+    files: &[(&str, &str)],
+    trailers: &[(&str, &str)],
+) -> Candidate {
+    let parents = world.view().head_of(source).map(|head| head.commit.to_string());
+    let spec = CommitSpec {
+        source: source.to_owned(),
+        parents: Vec::from_iter(parents),
+        ..CommitSpec::default()
+    };
+    with_parents(world, spec, digit, files, trailers)
+}
+
+fn with_parents(
+    world: &World,
+    spec: CommitSpec,
+    digit: char,
+    files: &[(&str, &str)],
+    trailers: &[(&str, &str)],
+) -> Candidate {
     let mut manifests = Manifests::default();
     let mut touched = BTreeSet::new();
     for (path, text) in files {
@@ -58,7 +90,7 @@ pub(super) fn saying(
     }
     let facts = Facts {
         commit: CommitId::parse(&digit.to_string().repeat(40)).unwrap(),
-        spec: CommitSpec { source: source.to_owned(), ..CommitSpec::default() },
+        spec,
         trailers: trailers.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
         seen_at: world.now,
     };
@@ -400,48 +432,43 @@ fn due(world: &World) -> Vec<String> {
     world.view().due_reverts().map(|(_, name)| name.to_string()).collect()
 }
 
+/// Applies the rollback `9` of the failed commit `c`, as the leader does.
 pub(super) fn goes_back(world: &mut World) {
-    let (bad, good) = failure::way_back(world.view(), "team").unwrap();
-    assert_eq!((&bad, &good), (&id('c'), &id('b')));
-    let again = candidate(world, "team", 'b', &[("web.yaml", &web("web:1"))]);
-    let commands = intake::go_back(world.view(), &again, &bad).unwrap();
-    done(world, commands);
+    assert_eq!(rollback::due(world.view(), "team"), Some(&named('c')));
+    let bad = named('c').to_string();
+    let files = [("web.yaml", &*web("web:1"))];
+    let mut revert = child(world, "team", '9', &files, &[("Mainstay-Reverts", &bad)]);
+    let (commit, reverts) = (id('9').to_string(), Some(id('c').to_string()));
+    let entry = kinds::UnpushedCommit { id: commit, reverts, ..Default::default() };
+    revert.unpushed = unpushed::extended(world.view(), "team", &id('c'), entry);
+    take(world, &revert);
     world.roll();
 }
 
 /// Must not happen: the failure of one source also reverts the main source, or a third one.
 #[test]
-fn a_rollout_of_another_source_that_fails_goes_back_and_is_taken_back_once() {
+fn a_failed_rollout_of_another_source_is_rolled_back_once() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60, "path": "apps" }), &[]);
     assert_eq!(due(&world), [format!("team.{}", id('c'))]);
-    assert_eq!(failure::way_back(world.view(), MAIN_SOURCE), None);
+    assert_eq!(rollback::due(world.view(), MAIN_SOURCE), None);
     goes_back(&mut world);
-    assert_eq!(world.view().head_of("team").unwrap().commit, id('b'));
-    assert_eq!(failure::way_back(world.view(), "team"), None, "once is enough");
-    assert_eq!(due(&world).len(), 1);
+    assert_eq!(rollback::due(world.view(), "team"), None, "once is enough");
+    assert!(due(&world).is_empty());
     let condition = ready(&world);
     assert!(condition.starts_with("False DeadlineExceeded: Deployment team/web"), "{condition}");
-    let end = "the cluster went back to bbbbbbb; its revert is on its way";
-    assert!(condition.ends_with(end), "{condition}");
+    assert!(condition.ends_with("rolled back by 9999999, which is not pushed yet"), "{condition}");
     assert!(!intake::is_news(world.view(), "team", &id('c'), world.now));
     assert_eq!(world.get_commit('a').status.state, CommitState::Healthy);
-    // The revert covers the source's folder only, and is found again by the source's name.
-    let revert = failure::revert(world.view(), &named('c')).unwrap();
-    assert_eq!((revert.path.as_str(), &revert.good), ("apps", &id('b')));
-    assert_eq!(revert.branch(), format!("mainstay/revert/team.{}", id('c')));
-    let message = revert.message(None);
-    assert!(message.ends_with(&format!("Mainstay-Reverts: team.{}\n", id('c'))), "{message}");
-    let (state, commit, why) = (RevertState::Proposed, Some(id('e')), "protected".to_owned());
-    let settled = RevertResult { state, commit, why };
-    let commands = failure::settle(world.view(), &named('c'), settled).unwrap();
+    let push = unpushed::next_push(world.view(), "team").unwrap();
+    let branch = format!("mainstay/revert/team.{}", id('c'));
+    assert_eq!((&push.base, &push.commit, &push.proposal), (&id('c'), &id('9'), &Some(branch)));
+    let commands =
+        unpushed::rejected(world.view(), "team", &push, "protected", push.proposal.as_deref());
     done(&mut world, commands);
     world.settle();
-    assert_eq!(failure::revert(world.view(), &named('c')), None);
+    assert_eq!(unpushed::next_push(world.view(), "team"), None);
     let condition = ready(&world);
-    assert!(
-        condition.contains("no revert was pushed (protected): it is proposed on"),
-        "{condition}"
-    );
+    assert!(condition.contains("was not pushed (protected): merge the branch"), "{condition}");
     assert_eq!(world.messages("RevertNotPushed").len(), 1);
 }
 
@@ -455,8 +482,6 @@ fn the_content_that_failed_is_not_run_again_and_a_newer_push_counts() {
     assert!(problem.starts_with("has the content of ccccccc, whose rollout failed"), "{problem}");
     let commands = intake::refuse(world.view(), &again, again.problems.clone(), world.now).unwrap();
     done(&mut world, commands);
-    let revert = failure::revert(world.view(), &named('c')).unwrap();
-    assert_eq!(revert.repeats, BTreeSet::from([id('d')]));
     let main = candidate(&world, MAIN_SOURCE, 'd', &files);
     assert!(main.repeats.is_none(), "it failed as the team's");
     let wanted = saying(&world, "team", 'e', &files, &[("Retry-Failed", "yes")]);
@@ -464,6 +489,10 @@ fn the_content_that_failed_is_not_run_again_and_a_newer_push_counts() {
     world.roll();
     assert_eq!(ready(&world), "True Healthy: 1 workload is ready");
     assert_eq!(world.view().head_of("team").unwrap().commit, id('e'));
+    // Content that has been healthy since is not treated as failed.
+    let next = candidate(&world, "team", 'f', &[("web.yaml", &web("web:3"))]);
+    take(&mut world, &next);
+    assert_eq!(problems(&candidate(&world, "team", '1', &files)), "");
 }
 
 /// After a change of the policy the failed commit is judged again: it is refused, keeps the record
@@ -483,22 +512,23 @@ fn a_failed_commit_is_not_run_by_a_change_of_its_source() {
     world.settle();
     assert!(!intake::is_news(world.view(), "team", &id('c'), world.now));
     assert!(world.view().commit(&named('c')).unwrap().status.failure.is_some());
-    assert_eq!(due(&world).len(), 1, "its revert is still due");
+    assert!(unpushed::next_push(world.view(), "team").is_some(), "its revert is still due");
 }
 
 #[test]
 fn a_source_and_a_commit_of_it_say_what_a_failure_leads_to() {
-    for (policy, trailer, goes_back, pushes) in [
-        ("hold", None, true, 0),
-        ("ignore", None, false, 0),
-        ("hold", Some("revert"), true, 1),
-        ("revert", Some("ignore"), false, 0),
+    for (policy, trailer, expected) in [
+        ("hold", None, Some(RevertState::Held)),
+        ("ignore", None, None),
+        ("hold", Some("revert"), Some(RevertState::Due)),
+        ("revert", Some("ignore"), None),
     ] {
         let spec = json!({ "url": URL, "deadlineSeconds": 60, "onFailure": policy });
         let trailers: Vec<_> = trailer.iter().map(|value| ("On-Failure", *value)).collect();
         let world = failed(spec, &trailers);
-        let goes = failure::way_back(world.view(), "team").is_some();
-        assert_eq!((goes, due(&world).len()), (goes_back, pushes), "{policy} {trailer:?}");
+        let bad = rollback::due(world.view(), "team").and_then(|bad| world.view().commit(bad));
+        let revert = bad.and_then(|bad| Some(bad.status.failure.as_ref()?.revert));
+        assert_eq!(revert, expected, "{policy} {trailer:?}");
         assert!(ready(&world).starts_with("False DeadlineExceeded"), "{}", ready(&world));
     }
 }

@@ -197,6 +197,7 @@ fn a_plan_tells_who_would_get_no_address() {
             ended: None,
             digest: Default::default(),
             manifest_hash: Default::default(),
+            rollouts: Default::default(),
         },
     };
     let wanted = [("a", 80), ("b", 81), ("c", 81), ("web", 80)]

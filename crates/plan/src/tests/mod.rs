@@ -11,6 +11,7 @@ mod built_in;
 mod commit;
 mod cron_job;
 mod daemon_set;
+mod deletion;
 mod deployment;
 mod disruption;
 mod drift;

@@ -19,7 +19,9 @@ use state::{
 };
 
 use crate::{
-    Agenda, CONTROLLERS, Inputs, Pool, Timing, resume,
+    Agenda, CONTROLLERS, Inputs, Pool, Timing,
+    delivery::rollout,
+    resume,
     survivors::{Patience, Survivors},
 };
 
@@ -242,6 +244,8 @@ impl World {
         record.status.timings.admitted_at = Some(self.now.0);
         record.status.deadline_seconds = deadline;
         record.status.changes.changed = objects.len() as u64;
+        let base = self.view().head().map(|head| head.commit.to_string());
+        record.status.rollout = Some(kinds::CommitRollout { base, ..Default::default() });
         let objects: Vec<Object> = objects.into_iter().map(admitted).collect();
         let keys: Vec<&Key> = objects.iter().map(Object::key).collect();
         let gone = self.view().origins().map(|(key, _)| key.clone());
@@ -256,10 +260,13 @@ impl World {
                 made_by: None,
                 open: false,
                 ended: None,
-                digest: Default::default(),
+                digest: format!("{:x}", model::fnv1a(object.bytes())),
                 manifest_hash: Default::default(),
+                rollouts: Default::default(),
             };
-            DesiredObject { object: object.clone(), origin, base: None }
+            let mut desired = DesiredObject { object: object.clone(), origin, base: None };
+            desired.origin.rollouts = rollout::assign(self.view(), &desired, Default::default());
+            desired
         };
         let adopt = Adopt {
             source: MAIN_SOURCE.into(),

@@ -124,7 +124,7 @@ impl Delta {
     }
 
     /// The same change as separate changes of single fields.
-    pub(super) fn parts(&self) -> Vec<Self> {
+    pub fn parts(&self) -> Vec<Self> {
         match self {
             Self::Same => Vec::new(),
             Self::Set(_) | Self::Remove => vec![self.clone()],

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{CommitFailure, WriteRequest, adoptable};
 use git::Message;
 use kinds::{Commit, CommitSpec, Freeze, GitSourceSpec};
-use model::{Key, Object, Problem, Timestamp};
+use model::{FileChanges, Key, Object, Problem, Timestamp};
 use plan::delivery::{
     freeze,
     intake::{self, Facts},
@@ -17,7 +17,7 @@ use render::{
 };
 use seal::Keyring;
 use serde_json::Value;
-use state::{MAIN_SOURCE, Origin, View};
+use state::{MAIN_SOURCE, Origin, Quota, View};
 
 use super::{
     sheet::{self, Sheet},
@@ -26,16 +26,17 @@ use super::{
 use crate::{rendered_commit::RenderedCommit, rendered_kustomizations, sealed::shown};
 
 /// The commit and the view that writes are based on.
-pub(super) struct Ground<'a> {
-    pub(super) reader: &'a git::Reader,
-    pub(super) known: &'a RenderedCommit,
-    pub(super) view: &'a View,
-    pub(super) spec: &'a GitSourceSpec,
+pub(crate) struct Ground<'a> {
+    pub(crate) reader: &'a git::Reader,
+    pub(crate) known: &'a RenderedCommit,
+    pub(crate) view: &'a View,
+    pub(crate) spec: &'a GitSourceSpec,
     /// The keys that open sealed files, and the recipients of new ones.
-    pub(super) keyring: &'a Keyring,
-    pub(super) now: Timestamp,
+    pub(crate) keyring: &'a Keyring,
+    pub(crate) quota: Quota,
+    pub(crate) now: Timestamp,
     /// Whether there is no commit yet.
-    pub(super) begins: bool,
+    pub(crate) begins: bool,
 }
 
 impl Ground<'_> {
@@ -115,26 +116,8 @@ impl<'g> Draft<'g> {
     fn add(&mut self, request: &WriteRequest) -> Result<(), CommitFailure> {
         let ground = self.ground;
         let Ground { known, view, spec, now, .. } = *ground;
-        let refused = |problem: Problem| CommitFailure::Refused(vec![problem]);
-        let kinds = intake::kinds(view, MAIN_SOURCE, &self.now.manifests);
-        let options = intake::options(view, MAIN_SOURCE);
-        let repository = Repository {
-            options: &options,
-            kinds: &kinds,
-            root: &spec.path,
-            find: &|path| ground.find(path),
-            is_plain: &|path| known.is_plain(path),
-            readers: &|path| known.readers(path),
-            new_file: &|value| sheet::new_file(ground, &kinds, value),
-        };
-        let sheet = Sheet::open(ground, &repository, &self.now, &request.key).map_err(refused)?;
-        let manifests = sheet.plain.manifests.with_custom(&kinds, &mut BTreeSet::new());
-        let found = manifests.object(&request.key).map(|found| found.object);
-        let change = change(request, found.as_ref(), view)?;
-        let find = |path: &str| sheet.find(path).unwrap_or_else(|| ground.find(path));
-        let opened = Repository { find: &find, ..repository };
-        let made = edit::rewrite(&opened, &sheet.plain, &request.key, &change).map_err(refused)?;
-        let mut made = sheet.seal(made).map_err(refused)?;
+        let edit = |found: Option<&Object>| change(request, found, view);
+        let (mut made, change) = rewrite(ground, MAIN_SOURCE, &self.now, &request.key, edit)?;
         made.changed.insert(request.key.clone());
         let line = words::Line::of(request, &change);
         let lines = [self.lines.as_slice(), std::slice::from_ref(&line)].concat();
@@ -149,13 +132,65 @@ impl<'g> Draft<'g> {
         if !candidate.problems.is_empty() {
             return Err(CommitFailure::Refused(candidate.problems));
         }
-        if let Some(hold) = candidate.held.filter(|_| !request.key.is::<Freeze>()) {
-            return Err(CommitFailure::Forbidden(freeze::words(&hold)));
+        if let Some(hold) = candidate.held.as_ref().filter(|_| !request.key.is::<Freeze>()) {
+            return Err(CommitFailure::Forbidden(freeze::words(hold)));
+        }
+        if let Some(why) =
+            ground.quota.refusal_of_commit(view, &candidate.wanted, &candidate.deletes)
+        {
+            return Err(CommitFailure::OverQuota(why));
+        }
+        let problems = intake::trial(view, &candidate);
+        if !problems.is_empty() {
+            return Err(CommitFailure::Refused(problems));
         }
         self.now = made;
         self.lines.push(line);
         Ok(())
     }
+}
+
+/// Makes the edit that `edit` chooses for the present manifest of an object; returns the files and
+/// that edit.
+fn rewrite(
+    ground: &Ground<'_>,
+    source: &str,
+    now: &Rewritten,
+    key: &Key,
+    edit: impl FnOnce(Option<&Object>) -> Result<edit::Edit, CommitFailure>,
+) -> Result<(Rewritten, edit::Edit), CommitFailure> {
+    let Ground { known, view, spec, .. } = *ground;
+    let refused = |problem: Problem| CommitFailure::Refused(vec![problem]);
+    let kinds = intake::kinds(view, source, &now.manifests);
+    let options = intake::options(view, source);
+    let repository = Repository {
+        options: &options,
+        kinds: &kinds,
+        root: &spec.path,
+        find: &|path| ground.find(path),
+        is_plain: &|path| known.is_plain(path),
+        readers: &|path| known.readers(path),
+        new_file: &|value| sheet::new_file(ground, &kinds, value),
+    };
+    let sheet = Sheet::open(ground, &repository, now, key).map_err(refused)?;
+    let manifests = sheet.plain.manifests.with_custom(&kinds, &mut BTreeSet::new());
+    let change = edit(manifests.object(key).map(|found| found.object).as_ref())?;
+    let find = |path: &str| sheet.find(path).unwrap_or_else(|| ground.find(path));
+    let opened = Repository { find: &find, ..repository };
+    let made = edit::rewrite(&opened, &sheet.plain, key, &change).map_err(refused)?;
+    Ok((sheet.seal(made).map_err(refused)?, change))
+}
+
+/// The file changes that make one edit to an object of a source.
+pub(crate) fn edit_object(
+    ground: &Ground<'_>,
+    source: &str,
+    key: &Key,
+    edit: &edit::Edit,
+) -> Result<FileChanges, CommitFailure> {
+    let now = Rewritten::nothing(ground.known.manifests().clone());
+    let (made, _) = rewrite(ground, source, &now, key, |_| Ok(edit.clone()))?;
+    Ok(made.files.into_iter().map(|(path, content)| (path, content.into())).collect())
 }
 
 /// The edit that a write makes to the present object; an error when another commit changed the same

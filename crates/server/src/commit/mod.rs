@@ -3,50 +3,48 @@
 //! [`lead::Writer`] decides each step. While a commit is under way, further writes of one author
 //! gather for the next commit.
 
+mod class;
+mod deliver;
 mod gather;
 mod queue;
 mod sheet;
 mod words;
 
 use std::{
-    sync::{Arc, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use api::{CommitFailure, Draft, WriteRequest};
-use git::Mirror;
-use kinds::Freeze;
-use lead::{PushEnd, WriteWork, Writer};
-use model::CommitId;
+use kinds::UnpushedCommit;
+use lead::{WriteKind, Writer};
+use model::{CommitId, FileChanges};
 use render::Layout;
-use state::{MAIN_SOURCE, View};
+use state::View;
 use tokio::{
-    sync::oneshot::{self, error::TryRecvError},
-    time::{Instant, timeout, timeout_at},
+    sync::{
+        MutexGuard,
+        oneshot::{self, error::TryRecvError},
+    },
+    time::timeout,
 };
 
 use self::{
-    gather::{CommitDraft, Ground, WriteOutcome, gather},
+    gather::{CommitDraft, WriteOutcome, gather},
     queue::Answer,
 };
-use super::{
-    clock, export,
-    import::{Importer, bases_of},
-    rendered_commit::RenderedCommit,
-};
-use crate::import_error::{Error, again_if_head_moved};
+use super::{clock, export, import::Importer, import_error::Error, repository::SourceRepository};
 
-pub(super) use queue::Queue;
+pub(super) use self::{
+    deliver::LocalCommit,
+    gather::{Ground, edit_object},
+    queue::Queue,
+    words::author,
+};
 
 /// Seconds that a write waits for earlier writes: half of the time that a request may take, so that
 /// the client still gets the reason.
 const WAIT_SECONDS_MAX: u64 = 30;
-
-/// Seconds that a push may take, from connecting to the last byte.
-const PUSH_SECONDS_MAX: u64 = 30;
-
-/// Seconds that this server's View may take to show an entry that its own log has applied.
-const SHOWN_SECONDS_MAX: u64 = 10;
 
 /// The id that Git uses in place of a missing commit.
 const NO_COMMIT: &str = "0000000000000000000000000000000000000000";
@@ -55,8 +53,8 @@ const NO_COMMIT: &str = "0000000000000000000000000000000000000000";
 const BROKEN_OFF: &str =
     "the write was interrupted and may have been committed: read the object before you retry";
 
-/// The outcome of each write, and of the push of the commit.
-type PushOutcome = (Vec<WriteOutcome>, Result<PushEnd, CommitFailure>);
+/// The error of a write that did not get its turn.
+const TOO_SLOW: &str = "those before it, or the remote, took too long";
 
 impl Importer {
     /// Makes a commit of a write, and admits the commit. Leader only.
@@ -65,7 +63,7 @@ impl Importer {
     /// one commit of all waiting writes of its author.
     pub(super) async fn commit(&self, request: WriteRequest) -> Answer {
         self.may_write()?;
-        let (number, mut answered) = self.writes.join(request)?;
+        let (number, mut answered) = self.writes.join(class::with_hook_scope(request))?;
         let wait = Duration::from_secs(WAIT_SECONDS_MAX);
         tokio::select! {
             biased;
@@ -73,7 +71,7 @@ impl Importer {
             turn = timeout(wait, self.turn.lock()) => match turn {
                 Ok(_turn) => self.work_off(&mut answered).await,
                 Err(_) if self.writes.leave(number) => {
-                    Err(CommitFailure::not_now("those before it, or the remote, took too long"))
+                    Err(CommitFailure::not_now(TOO_SLOW))
                 }
                 Err(_) => answered.await.unwrap_or_else(|_| Err(CommitFailure::not_now(BROKEN_OFF))),
             }
@@ -108,8 +106,11 @@ impl Importer {
 
     /// Makes one commit of several writes; `None` for a write that must wait for the next commit.
     async fn make(&self, requests: Arc<[WriteRequest]>) -> Vec<Option<Answer>> {
-        let mut outcomes = requests.iter().map(|_| WriteOutcome::Made).collect();
-        let result = self.write(requests, &mut outcomes).await;
+        let outcomes = Mutex::new(vec![WriteOutcome::Made; requests.len()]);
+        let kind = requests.first().map_or(WriteKind::Change, class::kind);
+        let make = |view, parent| self.store_commit(view, parent, requests.clone(), &outcomes);
+        let result = self.deliver(kind, make).await;
+        let outcomes = outcomes.into_inner().unwrap_or_else(PoisonError::into_inner);
         let answer = |outcome| match outcome {
             WriteOutcome::Made => Some(result.clone()),
             WriteOutcome::Refused(why) => Some(Err(why)),
@@ -118,69 +119,18 @@ impl Importer {
         outcomes.into_iter().map(answer).collect()
     }
 
-    /// Does the work for one commit. `outcomes` gets which writes the commit has.
-    async fn write(
-        &self,
-        requests: Arc<[WriteRequest]>,
-        outcomes: &mut Vec<WriteOutcome>,
-    ) -> Answer {
-        let mut writer = self.writer(&requests).await?;
-        let (mut views, mut shown_by) = (self.store.views(), Instant::now());
-        loop {
-            let view = views.borrow_and_update().clone();
-            match writer.next(&view)? {
-                WriteWork::Look => writer.looked(self.look_or_begin().await?),
-                WriteWork::Push(base) => {
-                    let (each, end) = self.push(view, base, requests.clone()).await?;
-                    if end != Ok(PushEnd::Moved) {
-                        *outcomes = each;
-                    }
-                    writer.pushed(end?);
-                }
-                WriteWork::Admit(commit) => {
-                    again_if_head_moved(|| self.consider(&commit)).await.map_err(unavailable)?;
-                    shown_by = Instant::now() + Duration::from_secs(SHOWN_SECONDS_MAX);
-                }
-                WriteWork::Wait(late) => {
-                    let changed = timeout_at(shown_by, views.changed()).await;
-                    changed.ok().and_then(Result::ok).ok_or(late)?;
-                }
-                WriteWork::Answer(commit) => return Ok(commit),
-            }
-        }
-    }
-
-    async fn writer(&self, requests: &[WriteRequest]) -> Result<Writer, CommitFailure> {
-        let changes_freeze = requests.iter().any(|request| request.key.is::<Freeze>());
-        Ok(Writer::new(self.tip().await?, changes_freeze))
-    }
-
-    /// Fetches from the remote, and returns the tip. `None` when the branch does not exist yet: no
-    /// commit of it ever ran, and the repository has no branches.
-    async fn look_or_begin(&self) -> Result<Option<CommitId>, CommitFailure> {
-        match self.look().await {
-            Ok(_) => self.tip().await,
-            Err(Error::Git(missing @ git::Error::Missing { .. }))
-                if self.store.view().head().is_none() =>
-            {
-                let (mirror, within) = (self.mirror.clone(), Duration::from_secs(PUSH_SECONDS_MAX));
-                let unborn = tokio::task::spawn_blocking(move || mirror.is_unborn(within)).await;
-                match unborn.map_err(CommitFailure::not_now)? {
-                    Ok(true) => Ok(None),
-                    Ok(false) => Err(of_git(&missing)),
-                    Err(error) => Err(of_git(&error)),
-                }
-            }
-            Err(error) => Err(unavailable(error)),
-        }
+    /// Waits until no other commit is under way.
+    pub(super) async fn wait_for_turn(&self) -> Result<MutexGuard<'_, ()>, CommitFailure> {
+        let turn = timeout(Duration::from_secs(WAIT_SECONDS_MAX), self.turn.lock()).await;
+        turn.map_err(|_| CommitFailure::not_now(TOO_SLOW))
     }
 
     /// The changes that a write would make to its files, at the running commit.
     pub(super) async fn draft(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         self.may_write()?;
-        let view = self.store.view();
-        let base = self.writer(std::slice::from_ref(&request)).await?.base(&view)?;
-        let drafted = move |ground: &Ground<'_>, _: &Mirror| {
+        let (view, request) = (self.store.view(), class::with_hook_scope(request));
+        let base = Writer::new(self.tip().await?, class::kind(&request)).base(&view)?;
+        let drafted = move |ground: &Ground<'_>| {
             let gathered = gather(ground, &[request]);
             if let Some(WriteOutcome::Refused(why)) = gathered.outcomes.into_iter().next() {
                 return Err(why);
@@ -198,11 +148,13 @@ impl Importer {
             }
             Ok(Draft { patch, file })
         };
-        self.on_ground(view, Some(base), drafted).await
+        let draft =
+            self.in_repository(&view, move |repository| repository.on_ground(Some(&base), drafted));
+        draft.await.and_then(|draft| draft).map_err(unavailable)?
     }
 
     /// Refuses a write when the cluster would refuse the resulting commit for its signature.
-    fn may_write(&self) -> Result<(), CommitFailure> {
+    pub(super) fn may_write(&self) -> Result<(), CommitFailure> {
         let refused = |why: &str| Err(CommitFailure::Forbidden(why.to_owned()));
         match &self.spec.verify {
             Some(verify) if verify.approval => {
@@ -216,79 +168,69 @@ impl Importer {
         }
     }
 
-    async fn tip(&self) -> Result<Option<CommitId>, CommitFailure> {
-        let mirror = self.mirror.clone();
-        let tip = tokio::task::spawn_blocking(move || mirror.tip()).await;
-        tip.map_err(CommitFailure::not_now)?.map_err(|e| of_git(&e))
-    }
-
-    /// Edits the files, checks them and pushes the commit.
-    async fn push(
+    /// Edits the files of `parent`, checks them and stores the commit; `outcomes` gets which writes
+    /// it has.
+    async fn store_commit(
         &self,
         view: View,
-        base: Option<CommitId>,
+        parent: Option<CommitId>,
         requests: Arc<[WriteRequest]>,
-    ) -> Result<PushOutcome, CommitFailure> {
-        let pushed = move |ground: &Ground<'_>, mirror: &Mirror| {
-            let CommitDraft { outcomes, changes, message } = gather(ground, &requests);
-            let Some(first) = requests.first().filter(|_| outcomes.contains(&WriteOutcome::Made))
-            else {
-                return Ok((outcomes, Ok(PushEnd::Nothing)));
-            };
-            let (within, base) = (Duration::from_secs(PUSH_SECONDS_MAX), ground.known.commit());
-            let (author, us) = (words::author(&first.author, clock::now()), export::us());
-            if ground.begins {
-                let push = match mirror.begin(&changes, &message, (&author, &us), within) {
-                    Ok((commit, true)) => Ok(PushEnd::Done(commit)),
-                    Ok((_, false)) => Ok(PushEnd::Moved),
-                    Err(error) => Err(of_git(&error)),
-                };
-                return Ok((outcomes, push));
-            }
-            let push = match mirror.change(base, &changes, &message, &author, &us, within) {
-                Ok(pushed) if pushed.attempts == 0 => Ok(PushEnd::Nothing),
-                Ok(pushed) => Ok(PushEnd::Done(pushed.commit)),
-                Err(git::Error::Moved { .. }) => Ok(PushEnd::Moved),
-                Err(error) => Err(of_git(&error)),
-            };
-            Ok((outcomes, push))
-        };
-        self.on_ground(view, base, pushed).await
-    }
-
-    /// Runs `work` with the files of a commit, or with no files, on a thread that may block.
-    async fn on_ground<T: Send + 'static>(
-        &self,
-        view: View,
-        base: Option<CommitId>,
-        work: impl FnOnce(&Ground<'_>, &Mirror) -> Result<T, CommitFailure> + Send + 'static,
-    ) -> Result<T, CommitFailure> {
-        let (mirror, shared, spec) = (self.mirror.clone(), self.known.clone(), self.spec.clone());
-        let keyring = self.keyring.clone();
-        let work = move || {
-            let before = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            let none = || CommitId::parse(NO_COMMIT).expect("forty digits are an id");
-            let known = match &base {
-                Some(base) => {
-                    let with = (&*keyring, bases_of(&mirror, &view, MAIN_SOURCE));
-                    let open = || mirror.reader();
-                    RenderedCommit::read_from(&open, base, &spec.path, before, with)
-                        .map_err(unavailable)?
-                }
-                None => RenderedCommit::nothing(&none()),
-            };
-            let reader = mirror.reader().map_err(|e| of_git(&e))?;
-            let now = clock::now();
-            let (reader, known, keyring) = (&reader, &known, &*keyring);
-            let (view, spec, begins) = (&view, &spec, base.is_none());
-            let ground = Ground { reader, known, view, spec, keyring, now, begins };
-            work(&ground, &mirror)
-        };
-        tokio::task::spawn_blocking(work).await.map_err(CommitFailure::not_now)?
+        outcomes: &Mutex<Vec<WriteOutcome>>,
+    ) -> Result<Option<LocalCommit>, CommitFailure> {
+        let stored = self.in_repository(&view, move |repository| {
+            let mut draft = repository.on_ground(parent.as_ref(), |g| gather(g, &requests))?;
+            let each = std::mem::take(&mut draft.outcomes);
+            let first = requests.first().filter(|_| each.contains(&WriteOutcome::Made));
+            let commit =
+                first.map(|first| store(repository, parent.as_ref(), draft, &first.author));
+            Ok((each, commit.transpose().map(Option::flatten)))
+        });
+        let (each, commit) = stored.await.and_then(|stored| stored).map_err(unavailable)?;
+        *outcomes.lock().unwrap_or_else(PoisonError::into_inner) = each;
+        commit.map_err(|error| match error {
+            git::Error::Moved { .. } => CommitFailure::Exists,
+            error => of_git(&error),
+        })
     }
 }
 
-fn unavailable(error: Error) -> CommitFailure {
+/// Stores a draft as a commit, unless it changes no file. Without a parent, it is pushed as the
+/// first commit of the branch, unless another one came first.
+fn store(
+    repository: &SourceRepository,
+    parent: Option<&CommitId>,
+    CommitDraft { changes, message, .. }: CommitDraft,
+    user: &str,
+) -> git::Result<Option<LocalCommit>> {
+    let (mirror, author, us) = (&repository.mirror, author(user, clock::now()), export::us());
+    let id = match parent {
+        None => {
+            let within = deliver::patience(WriteKind::Change);
+            let (id, is_new) = mirror.begin(&changes, &message, (&author, &us), within)?;
+            let moved = git::Error::Moved { reference: "the branch".to_owned(), attempts: 1 };
+            Some(is_new.then_some(id).ok_or(moved)?)
+        }
+        Some(parent) => {
+            let changes: FileChanges =
+                changes.into_iter().map(|(p, new)| (p, new.into())).collect();
+            let files = mirror.scratch(parent, &changes)?;
+            let is_changed = !mirror.reader()?.changed_paths(parent, &files)?.is_empty();
+            is_changed.then(|| mirror.commit(parent, &files, &message, &author, &us)).transpose()?
+        }
+    };
+    Ok(id.map(|id| {
+        let (subject, text) = (message.subject, id.to_string());
+        LocalCommit { id, entry: UnpushedCommit { id: text, subject, ..UnpushedCommit::default() } }
+    }))
+}
+
+/// The id of the commit before the first one.
+pub(super) fn no_commit() -> CommitId {
+    CommitId::parse(NO_COMMIT).expect("forty digits are an id")
+}
+
+/// An error of the importer, as the failure of a write.
+pub(super) fn unavailable(error: Error) -> CommitFailure {
     match &error {
         Error::Git(error) => of_git(error),
         other => CommitFailure::not_now(other),
@@ -297,11 +239,10 @@ fn unavailable(error: Error) -> CommitFailure {
 
 /// An error of the remote, as the failure of a write.
 fn of_git(error: &git::Error) -> CommitFailure {
-    match error {
-        git::Error::Rejected { .. } | git::Error::Denied { .. } | git::Error::Reference { .. } => {
-            CommitFailure::Forbidden(error.to_string())
-        }
-        other => CommitFailure::not_now(other),
+    if error.is_rejection() {
+        CommitFailure::Forbidden(error.to_string())
+    } else {
+        CommitFailure::not_now(error)
     }
 }
 

@@ -6,9 +6,10 @@ use std::{
 };
 
 use api::{CommitFailure, WriteRequest};
-use kinds::Freeze;
 use model::CommitId;
 use tokio::sync::oneshot;
+
+use super::class;
 
 /// Most waiting writes: at some 50 ms for each, the last one is done in time.
 const WAITING_MAX: usize = 256;
@@ -70,20 +71,15 @@ impl Queue {
         inner.waiting.len() < before
     }
 
-    /// Takes the writes for the next commit: the first waiting write, and the later writes of its
-    /// author. A write to a Freeze gets a commit of its own, because it may be based on another
-    /// commit.
+    /// Takes the writes for the next commit: the first waiting write, and the later writes that may
+    /// share its commit.
     pub(super) fn take(&self) -> Vec<Waiting> {
         let mut inner = self.lock();
         let Some(first) = inner.waiting.pop_front() else { return Vec::new() };
         let mut taken = vec![first];
-        let is_alone = |waiting: &Waiting| waiting.request.key.is::<Freeze>();
-        if is_alone(&taken[0]) {
-            return taken;
-        }
         let all = std::mem::take(&mut inner.waiting);
         for waiting in all {
-            let same = waiting.request.author == taken[0].request.author && !is_alone(&waiting);
+            let same = class::may_share_commit(&taken[0].request, &waiting.request);
             match same && taken.len() < GATHERED_MAX {
                 true => taken.push(waiting),
                 false => inner.waiting.push_back(waiting),

@@ -174,6 +174,7 @@ fn writes_that_wait_become_one_commit_and_each_has_its_own_answer() {
     let known = RenderedCommit::read(world.mirror(), &tip, "", None, &Keyring::default()).unwrap();
     let (reader, spec) = (world.mirror().reader().unwrap(), GitSourceSpec::default());
     let ground = Ground {
+        quota: state::Quota::of_mebibytes(state::Quota::MEBIBYTES),
         reader: &reader,
         known: &known,
         view: world.view(),
@@ -275,6 +276,7 @@ fn what_is_sealed_stays_so_wherever_a_kustomization_names_it() {
     let known = RenderedCommit::read(world.mirror(), &tip, "", None, &keyring).unwrap();
     let (reader, spec) = (world.mirror().reader().unwrap(), GitSourceSpec::default());
     let ground = Ground {
+        quota: state::Quota::of_mebibytes(state::Quota::MEBIBYTES),
         reader: &reader,
         known: &known,
         view: world.view(),
@@ -406,6 +408,7 @@ fn a_write_to_an_object_of_a_remote_base_becomes_a_patch() {
     assert_eq!(world.commit(&[("kustomization.yaml", Some(top))]).problems, []);
     let spec = GitSourceSpec::default();
     let ground = Ground {
+        quota: state::Quota::of_mebibytes(state::Quota::MEBIBYTES),
         reader: &world.mirror().reader().unwrap(),
         known: world.known(),
         view: world.view(),

@@ -3,8 +3,16 @@
 use api::WriteRequest;
 use git::{Message, Person};
 use model::{Key, Timestamp};
-use plan::storage::takes_claims;
+use plan::{
+    delivery::{
+        failure::ON_FAILURE_TRAILER,
+        purpose::{OPERATION_TRAILER, Operation, VIA_TRAILER},
+    },
+    storage::takes_claims,
+};
 use render::edit;
+
+use super::class;
 
 /// Most characters in the first line of a commit's message, so that `git log --oneline` shows the
 /// whole line.
@@ -21,6 +29,8 @@ pub(super) struct Line {
     deletes: bool,
     /// Whether the write removes pods of a StatefulSet with their data.
     takes_claims: bool,
+    operation: Option<Operation>,
+    is_from_helm: bool,
 }
 
 impl Line {
@@ -42,7 +52,8 @@ impl Line {
         let values = request.before.as_ref().zip(request.after.as_ref());
         let takes_claims = values.is_some_and(|(before, after)| takes_claims(before, after));
         let (key, via) = (request.key.clone(), request.via.clone());
-        Self { verb, key, text, via, deletes, takes_claims }
+        let (operation, is_from_helm) = (class::operation(request), class::is_from_helm(request));
+        Self { verb, key, text, via, deletes, takes_claims, operation, is_from_helm }
     }
 }
 
@@ -51,10 +62,17 @@ impl Line {
 pub(super) fn message(lines: &[Line], leaves_nothing: bool) -> Message {
     let mut trailers: Vec<(String, String)> = Vec::new();
     for line in lines {
-        let via = ("Via".to_owned(), line.via.clone());
+        let via = (VIA_TRAILER.to_owned(), line.via.clone());
         if !trailers.contains(&via) {
             trailers.push(via);
         }
+    }
+    let operations = lines.iter().map(|line| line.operation.map(Operation::as_str));
+    if let Some(operations) = operations.collect::<Option<std::collections::BTreeSet<&str>>>() {
+        trailers.extend(operations.iter().map(|o| (OPERATION_TRAILER.to_owned(), (*o).to_owned())));
+    }
+    if lines.iter().any(|line| line.is_from_helm) {
+        trailers.push((ON_FAILURE_TRAILER.to_owned(), "ignore".to_owned()));
     }
     if lines.iter().any(|line| line.deletes || line.takes_claims) {
         // The user named the objects to delete, or the number of pods that keep their data, and
@@ -97,7 +115,7 @@ fn cut(text: &str) -> String {
 }
 
 /// A user as an author, without characters that end a name in Git.
-pub(super) fn author(user: &str, at: Timestamp) -> Person {
+pub(crate) fn author(user: &str, at: Timestamp) -> Person {
     let safe = |c: &char| !c.is_control() && !"<>".contains(*c);
     let name: String = user.chars().filter(safe).collect();
     let name = if name.trim().is_empty() { "unknown".to_owned() } else { name };

@@ -1,0 +1,109 @@
+//! The deletion guard: what a commit may delete, with everything that the deletion cascades to.
+
+use expect_test::expect;
+use model::Key;
+use serde_json::json;
+use state::MAIN_SOURCE;
+
+use super::{
+    guest::{child, problems, take},
+    world::World,
+};
+
+const APPROVED: [(&str, &str); 1] = [("Prune-Approved", "yes")];
+const OTHER: (&str, &str) =
+    ("other.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: other}}");
+const SHOP: (&str, &str) =
+    ("shop.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}");
+const DEFINITION: (&str, &str) = (
+    "crd.yaml",
+    "apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: stores.example.org}
+spec:
+  group: example.org
+  scope: Namespaced
+  names: {kind: Store, plural: stores}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+",
+);
+
+fn claim(metadata: &serde_json::Value) -> serde_json::Value {
+    let spec =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
+}
+
+fn running(files: &[(&str, &str)]) -> World {
+    let mut world = World::new();
+    let first = child(&world, MAIN_SOURCE, 'a', files, &[]);
+    take(&mut world, &first);
+    world.settle();
+    world
+}
+
+/// Creates the claim `data`, which the object with this key owns.
+fn add_claim_of(world: &mut World, owner: &str) {
+    let owner = world.view().object(&Key::parse(owner).unwrap()).unwrap();
+    let reference = json!({"apiVersion": owner.api_version(), "kind": owner.key().kind.kind,
+        "name": owner.key().name, "uid": owner.uid()});
+    world.put(claim(
+        &json!({"name": "data", "namespace": "default", "ownerReferences": [reference]}),
+    ));
+}
+
+#[test]
+fn a_definition_with_objects_needs_approval() {
+    let mut world = running(&[OTHER, DEFINITION]);
+    assert_eq!(problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])), "", "it has no objects");
+    let store = json!({"apiVersion": "example.org/v1", "kind": "Store",
+        "metadata": {"name": "orders", "namespace": "default"}});
+    let object = model::Object::from_value(&store).unwrap();
+    let put = state::Op::Put { object, expect: state::Expect::Absent, part: state::Part::Main };
+    world.done(vec![state::Command::Write(vec![put])]);
+    add_claim_of(&mut world, "Store.example.org/default/orders");
+    expect![""].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])));
+    let approved = child(&world, MAIN_SOURCE, 'b', &[OTHER], &APPROVED);
+    assert_eq!((problems(&approved), approved.warnings.len()), (String::new(), 1));
+}
+
+#[test]
+fn the_owner_of_a_claim_needs_approval_and_is_retained_by_a_rollback() {
+    let mut world = running(&[OTHER, SHOP]);
+    add_claim_of(&mut world, "ConfigMap/default/other");
+    expect![""].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[SHOP], &[])));
+    let rollback = child(&world, MAIN_SOURCE, 'b', &[SHOP], &[("Via", "mainstay rollback")]);
+    assert_eq!(
+        (rollback.deletes.len(), &*rollback.retained),
+        (0, &["ConfigMap/default/other".to_owned()][..])
+    );
+    take(&mut world, &rollback);
+    world.settle();
+    assert!(
+        world.view().object(&Key::parse("PersistentVolumeClaim/default/data").unwrap()).is_some()
+    );
+    assert_eq!(child(&world, MAIN_SOURCE, 'c', &[SHOP], &[]).retained.len(), 1);
+    assert!(child(&world, MAIN_SOURCE, 'c', &[OTHER, SHOP], &[]).retained.is_empty());
+}
+
+#[test]
+fn a_claim_that_is_marked_to_be_kept_is_not_deleted_with_its_namespace() {
+    let marks =
+        [("argocd.argoproj.io/sync-options", "Prune=false"), ("helm.sh/resource-policy", "keep")];
+    for (name, value) in marks {
+        let kept =
+            claim(&json!({"name": "orders", "namespace": "shop", "annotations": {name: value}}));
+        let world = running(&[OTHER, SHOP, ("claim.yaml", &kept.to_string())]);
+        assert_eq!(
+            problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &APPROVED)),
+            "shop.yaml:1: deleting Namespace shop would delete PersistentVolumeClaim shop/orders, \
+             marked to be kept: keep the manifest of Namespace shop, or remove the mark in an \
+             earlier commit\n"
+        );
+        let alone = child(&world, MAIN_SOURCE, 'b', &[OTHER, SHOP], &APPROVED);
+        assert_eq!(
+            (problems(&alone), alone.deletes.len(), alone.left.len()),
+            (String::new(), 0, 1)
+        );
+    }
+}
