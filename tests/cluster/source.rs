@@ -128,7 +128,7 @@ fn a_rollout_that_fails_is_taken_back_by_the_cluster_itself() {
     }
     until("only what served before", || (w.ids(&[1], "shop/web") == serving).then_some(()));
     until("the note says what became of it", || {
-        w.note(&bad).filter(|n| n.starts_with("Degraded") && n.contains("takes it back"))
+        w.note(&bad).filter(|n| n.starts_with("Degraded") && n.contains("rolled back by"))
     });
 
     // The same content is refused, and no revert is pushed for it.

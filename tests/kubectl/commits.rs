@@ -249,7 +249,8 @@ fn a_remote_that_does_not_take_the_commit_is_told_of_and_nothing_changes() {
     assert!(refused.contains("Forbidden") && refused.contains("pre-receive hook"), "{refused}");
     assert_eq!(world.kubectl(0, "kubectl", &replicas).unwrap(), "2");
     world.hide(true);
-    let away = world.kubectl(0, "kubectl", &scale).unwrap_err();
+    let label = ["label", "deployment", "web", "-n", "shop", "tier=front"];
+    let away = world.kubectl(0, "kubectl", &label).unwrap_err();
     assert!(away.contains("comes from Git") && away.contains("cannot reach"), "{away}");
     assert_eq!(world.kubectl(0, "kubectl", &replicas).unwrap(), "2");
     world.hide(false);

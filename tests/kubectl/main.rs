@@ -24,6 +24,7 @@ mod owners;
 mod proxy;
 mod pushes;
 mod reverts;
+mod rollbacks;
 mod rollouts;
 mod runs;
 mod scaling;

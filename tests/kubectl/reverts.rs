@@ -60,10 +60,9 @@ fn a_revert_is_admitted_whatever_was_deleted_before_it() {
     assert!(!left.contains("/c1"), "{left}");
 }
 
-/// What must not happen: the parts of the revert and those of the return to the last good commit
-/// take turns in the log, so that State refuses both and the failed commit runs on.
+/// A rollback whose objects need several log entries is applied and pushed at the first attempt.
 #[test]
-fn a_large_revert_and_a_large_return_do_not_break_each_other() {
+fn a_large_revert_is_applied_in_parts() {
     let world = World::up(1);
     let write_maps = |letter: &str| {
         for n in 1..=12 {
@@ -89,5 +88,5 @@ fn a_large_revert_and_a_large_return_do_not_break_each_other() {
     });
     wait();
     let log = world.stop(0);
-    assert!(!log.contains("cannot go back") && !log.contains("look failed"), "{log}");
+    assert!(!log.contains("rollback postponed") && !log.contains("look failed"), "{log}");
 }

@@ -300,7 +300,7 @@ fn what_fails_of_a_team_goes_back_and_is_taken_back_once() {
     let wait = ["wait", "gitsource/team", "--for=condition=Ready", "--timeout=30s"];
     team.world.kubectl(0, "kubectl", &wait).unwrap();
     let message = team.git(&["log", "-1", "--format=%B", "main"]);
-    for words in ["Revert \"one.yaml\"", "DeadlineExceeded", "one.yaml:3", "went back to"] {
+    for words in ["Revert \"one.yaml\"", "DeadlineExceeded", "one.yaml:3"] {
         assert!(message.contains(words), "{words} in {message}");
     }
     let state = ["commit", &name, "-o", "jsonpath={.status.failure.revert}"];

@@ -62,6 +62,8 @@ const checks = {
   async 'a revert by button is a commit by that user'({ page, home }) {
     await page.goto(`${home}#/`);
     await page.getByRole('button', { name: 'Revert' }).click();
+    await page.getByRole('dialog').getByText(`restores the files of ${git('rev-parse', '--short=7', 'HEAD^')}`).waitFor();
+    assert((await page.getByRole('dialog').innerText()).includes('ConfigMap'));
     await page.getByRole('dialog').getByRole('button', { name: 'Revert' }).click();
     await page.getByRole('dialog').getByText('Done').waitFor();
     await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();

@@ -30,8 +30,14 @@ pub enum Defect {
     StaleRead,
     /// A write replaces an object that has changed since the writer read it.
     LostUpdate,
-    /// A revert is pushed without a look whether it is on the branch already.
+    /// A revert is pushed a second time.
     SecondRevert,
+    /// A rollback approves its own deletions.
+    ApprovedRollback,
+    /// A rollback restores all files of the commit before the failed one.
+    WholeRollback,
+    /// A rollback leaves nothing out, and is applied without being validated.
+    UncheckedRollback,
     /// A commit of the status branch is pushed without a look whether it is there already.
     SecondStatus,
     /// An agent that starts does not look at what runs.
@@ -42,7 +48,7 @@ pub enum Defect {
 
 impl Defect {
     /// All faults.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 19] = [
         Self::UnsyncedLog,
         Self::LoneAck,
         Self::ForgottenRequest,
@@ -56,6 +62,9 @@ impl Defect {
         Self::StaleRead,
         Self::LostUpdate,
         Self::SecondRevert,
+        Self::ApprovedRollback,
+        Self::WholeRollback,
+        Self::UncheckedRollback,
         Self::SecondStatus,
         Self::BlindAgent,
         Self::SilentAgent,

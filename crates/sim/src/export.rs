@@ -1,12 +1,8 @@
 //! The leader's work on the branches of the repository, as [`lead`] says.
 
-use std::time::Duration;
-
-use kinds::RevertState;
-use lead::{PublishWork, RevertWork};
+use lead::PublishWork;
 use model::Timestamp;
-use plan::delivery::failure;
-use state::{Command, View};
+use state::Command;
 
 use super::{
     defect::Defect, happening::Happening, leadership::Push, repository::LOST, world::World,
@@ -17,9 +13,9 @@ impl World {
     pub(super) fn export_in_time(&mut self) {
         let (clock, view) = (self.clocks().now, self.view());
         let (Some(leading), Some(view)) = (&mut self.leading, view) else { return };
-        let reverts = leading.sources.values().filter_map(|s| s.reverter.wake_at(&view, clock));
+        let commits = leading.sources.values().filter_map(|s| s.pusher.wake_at(&view, clock));
         let notices = leading.notifier.as_ref().and_then(|n| n.wake_at(&view, clock));
-        let due = reverts.chain(leading.publisher.wake_at(&view, clock)).chain(notices).min();
+        let due = commits.chain(leading.publisher.wake_at(&view, clock)).chain(notices).min();
         let Some(due) = due else { return };
         self.export_by(self.time_of(due));
     }
@@ -33,7 +29,7 @@ impl World {
         }
     }
 
-    /// Does the due work: pushes reverts, the status branch and the notes.
+    /// Does the due work: pushes commits, the status branch and the notes.
     pub(super) fn export(&mut self) {
         let (now, delay) = (self.now, self.repository.delay);
         let Some(leading) = &mut self.leading else { return };
@@ -72,19 +68,18 @@ impl World {
     fn next_push(&mut self) -> Option<Push> {
         let clock = self.clocks().now;
         let (leading, view) = self.leads()?;
-        if let Some((source, work)) = leading.next_revert(&view, clock) {
-            return Some(Push::Revert(source, Box::new(view), work));
-        }
-        leading.publisher.next(&view, clock).map(Push::Export)
+        let commits = leading.next_push(&view, clock);
+        commits.or_else(|| leading.publisher.next(&view, clock).map(Push::Export))
     }
 
     fn push(&mut self, push: Push) {
         let clock = self.clocks().now;
         match push {
-            Push::Revert(source, view, work) => {
-                let is_done = self.revert(&view, work).is_ok();
+            Push::Commits { source, name, push } => {
+                // After a failure the commits are still unpushed, and are tried again.
+                let _failure = self.push_pending(&name, &push);
                 if let Some(source) = self.followed(&source) {
-                    source.reverter.ended(is_done, clock);
+                    source.pusher.tried(&name, &push, clock);
                 }
             }
             Push::Export(work) => {
@@ -132,29 +127,6 @@ impl World {
             }
         };
         self.propose(commands).map(drop).map_err(|_| "another server leads".to_owned())
-    }
-
-    /// Pushes the revert of a failed commit, and records how that ended.
-    fn revert(&mut self, view: &View, work: RevertWork) -> Result<(), String> {
-        let revert = match work {
-            RevertWork::Forget(command) => return self.record(vec![command]),
-            RevertWork::Push(revert) => revert,
-        };
-        let settled = self.repository.undo(&revert, self.now)?;
-        let bad = &revert.bad;
-        if let Some(commit) = &settled.commit
-            && settled.state != RevertState::Overtaken
-            && self.story.names.of(commit.as_str()) == commit.as_str()
-        {
-            let name = format!("revert-of-{}", self.story.names.of(bad.id.as_str()));
-            self.story.names.give(commit.as_str(), &name);
-            self.story.names.give(commit.short(), &name);
-            let how = format!("{:?}", settled.state).to_lowercase();
-            self.story.tell(self.now, "revert", &format!("{name} {how}"));
-        }
-        self.crash_between()?;
-        self.look_in(Duration::from_millis(100));
-        self.record(failure::settle(view, bad, settled).map_err(|e| e.to_string())?)
     }
 
     /// Stops the leader at random, or on request, between a push and its acknowledgement.

@@ -31,6 +31,13 @@ impl Stage {
                 self.push(Some(id));
             }
             ("write", [name]) => self.write_commit(name),
+            ("scale", [workload, count, "as", name]) => {
+                let count = count.parse().map_err(|_| format!("{count} is not a number"))?;
+                self.operate(workload, Some(count), name)?;
+            }
+            ("restart", [workload, "as", name]) => self.operate(workload, None, name)?,
+            ("rollback", ["as", name]) => self.roll_back(None, name)?,
+            ("rollback", [target, "as", name]) => self.roll_back(Some(target), name)?,
             ("folder", [path]) => self.folder = format!("{path}/"),
             ("main", [path]) => world.path = (*path).to_owned(),
             ("source", [name, words @ ..]) => {

@@ -17,6 +17,8 @@ impl World {
     }
 
     pub(super) fn delete(&mut self, key: Key) -> VerbResult {
+        let named = self.view().and_then(|view| Some(view.object(&key)?.uid().to_owned()));
+        self.approved_claims.extend(named);
         self.write(vec![Op::Delete { key, uid: String::new(), grace_seconds: None }])
     }
 

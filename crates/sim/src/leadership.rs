@@ -5,10 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use kinds::GitSourceSpec;
 use lead::{
     Agents, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork, Publisher,
-    RevertWork, Reverter, Session,
+    Pusher, Session,
 };
 use model::{ClockWatch, Clocks, NodeName, Timestamp};
-use plan::{Hearer, delivery::source_policy::guests};
+use plan::{
+    Hearer,
+    delivery::{source_policy::guests, unpushed::PendingPush},
+};
 use state::{MAIN_SOURCE, View};
 
 /// The work for a source.
@@ -23,8 +26,8 @@ pub(super) enum SourceWork {
 /// A push to the repository.
 #[derive(Debug)]
 pub(super) enum Push {
-    /// The revert of a source's commit, as due in this View.
-    Revert(String, Box<View>, RevertWork),
+    /// The unpushed commits of `name`, which is `source` or one of its units.
+    Commits { source: String, name: String, push: PendingPush },
     /// The status branch or the notes.
     Export(PublishWork),
 }
@@ -35,7 +38,7 @@ pub(super) struct FollowedSource {
     spec: GitSourceSpec,
     pub(super) follower: Follower,
     pub(super) keeper: Keeper,
-    pub(super) reverter: Reverter,
+    pub(super) pusher: Pusher,
     /// The end of a fetch that takes a while.
     pub(super) fetched_at: Option<Timestamp>,
 }
@@ -101,8 +104,8 @@ impl Leadership {
         self.sources.retain(|name, source| wanted.get(name.as_str()) == Some(&source.spec));
         for (name, spec) in wanted {
             let (follower, keeper) = (Follower::new(name), Keeper::new(name));
-            let (reverter, fetched_at) = (Reverter::new(name), None);
-            let new = FollowedSource { spec, follower, keeper, reverter, fetched_at };
+            let (pusher, fetched_at) = (Pusher::new(name), None);
+            let new = FollowedSource { spec, follower, keeper, pusher, fetched_at };
             self.sources.entry(name.to_owned()).or_insert(new);
         }
     }
@@ -127,9 +130,11 @@ impl Leadership {
         self.sources.iter_mut().find_map(next)
     }
 
-    /// The next work for the reverts of a source, with its name.
-    pub(super) fn next_revert(&self, view: &View, now: Timestamp) -> Option<(String, RevertWork)> {
-        let mut sources = self.sources.iter();
-        sources.find_map(|(name, source)| Some((name.clone(), source.reverter.next(view, now)?)))
+    /// The next push of unpushed commits.
+    pub(super) fn next_push(&self, view: &View, now: Timestamp) -> Option<Push> {
+        self.sources.iter().find_map(|(source, followed)| {
+            let (name, push) = followed.pusher.next(view, now)?;
+            Some(Push::Commits { source: source.clone(), name, push })
+        })
     }
 }

@@ -21,6 +21,7 @@ impl World {
             self.give_names(after, change);
             self.count_state(change);
         }
+        self.examine_claims(before, after, &changes);
         if self.story.is_muted {
             return;
         }

@@ -6,13 +6,10 @@ use std::{
     time::Duration,
 };
 
-use kinds::{CommitSpec, RevertState};
+use kinds::CommitSpec;
 use lead::StatusCommit;
-use model::{CommitId, CommitName, Timestamp, fnv1a, fnv1a_from};
-use plan::delivery::{
-    failure::{RETRY_TRAILER, REVERT_TRAILER, Revert, RevertResult},
-    intake::Facts,
-};
+use model::{CommitId, Timestamp, fnv1a, fnv1a_from};
+use plan::delivery::{intake::Facts, purpose::REVERT_TRAILER};
 
 use super::defect::Defect;
 
@@ -76,6 +73,17 @@ pub(super) const LOST: &str = "mainstay/status has lost commits";
 
 /// The error for a push to a protected branch.
 pub(super) const PROTECTED: &str = "main is protected";
+
+/// The outcome of a push that the remote did not reject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Delivery {
+    /// The branch contains the commit.
+    Done,
+    /// The branch has other new commits.
+    Moved,
+    /// The push arrived, and its answer did not.
+    Unconfirmed,
+}
 
 /// The remote.
 #[derive(Clone, Debug, Default)]
@@ -207,66 +215,30 @@ impl Repository {
         self.commits.get(id).map(|commit| trailers(&commit.message)).unwrap_or_default()
     }
 
-    /// Reverts a failed commit, as `git::Mirror::undo` and `propose_undo` do.
-    pub(super) fn undo(
-        &mut self,
-        revert: &Revert,
-        at: Timestamp,
-    ) -> Result<RevertResult, &'static str> {
-        if self.is_down {
-            return Err(UNREACHABLE);
-        }
-        let settled =
-            |state, commit, why: &str| RevertResult { state, commit, why: why.to_owned() };
-        let looks = self.planted != Some(Defect::SecondRevert);
-        if let Some(found) = self.undone(&revert.bad).filter(|_| looks) {
-            return self.answer(settled(RevertState::Pushed, Some(found), ""));
-        }
-        let is_bad = |tip: &CommitId| {
-            let folder = |id| self.get(id).map(|c| below(&c.tree, &revert.path));
-            let asks = self.trailers_of(tip).iter().any(|(key, _)| key == RETRY_TRAILER);
-            let is_same = !asks && folder(tip) == folder(&revert.bad.id);
-            is_same || *tip == revert.bad.id || revert.repeats.contains(tip)
-        };
-        if let Some(other) = self.tip.clone().filter(|tip| looks && !is_bad(tip)) {
-            return Ok(settled(RevertState::Overtaken, Some(other), ""));
-        }
-        let plain = self.commits.get(&revert.bad.id).and_then(|c| c.parent.as_ref());
-        let subject = self.commits.get(&revert.bad.id).map(|c| c.message.lines().next());
-        let subject = subject.flatten().unwrap_or_default();
-        let taken = (plain == Some(&revert.good)).then_some((&revert.bad.id, subject));
-        let message = revert.message(taken);
-        let on = if self.is_protected { Some(revert.bad.id.clone()) } else { self.tip.clone() };
-        // The revert changes the folder of its source alone.
-        let mut tree = self.tree_of(on.as_ref());
-        tree.retain(|path, _| !is_below(path, &revert.path));
-        tree.extend(below(&self.tree_of(Some(&revert.good)), &revert.path));
-        if self.is_protected
-            && let Some(there) = self.proposed.get(&revert.branch())
-        {
-            return Ok(settled(RevertState::Proposed, Some(there.clone()), PROTECTED));
-        }
-        let id = self.commit(tree, &message, on, at);
-        if self.is_protected {
-            self.proposed.insert(revert.branch(), id.clone());
-            return Ok(settled(RevertState::Proposed, Some(id), PROTECTED));
-        }
-        self.tip = Some(id.clone());
-        self.answer(settled(RevertState::Pushed, Some(id), ""))
+    /// Whether `later` is `earlier` or descends from it.
+    pub(super) fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
+        let mut line = std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref());
+        line.any(|id| id == earlier)
     }
 
-    /// Finds the commit on the branch that reverts `bad`, by its trailer.
-    fn undone(&self, bad: &CommitName) -> Option<CommitId> {
-        let mut next = self.tip.clone();
-        while let Some(id) = next.filter(|id| *id != bad.id) {
-            let stored = self.commits.get(&id)?;
-            let own = (REVERT_TRAILER.to_owned(), bad.to_string());
-            if trailers(&stored.message).contains(&own) {
-                return Some(id);
-            }
-            next = stored.parent.clone();
+    /// Moves the branch forward from `base` to `newest`, as `git::Mirror::deliver` does.
+    pub(super) fn deliver(
+        &mut self,
+        base: &CommitId,
+        newest: &CommitId,
+    ) -> Result<Delivery, &'static str> {
+        let tip = self.tip.as_ref().filter(|_| !self.is_down).ok_or(UNREACHABLE)?;
+        if self.contains(tip, newest) {
+            return self.answer(Delivery::Done);
         }
-        None
+        if !self.contains(newest, tip) || !self.contains(tip, base) {
+            return self.answer(Delivery::Moved);
+        }
+        if self.is_protected {
+            return Err(PROTECTED);
+        }
+        self.tip = Some(newest.clone());
+        Ok(self.answer(Delivery::Done).unwrap_or(Delivery::Unconfirmed))
     }
 
     /// A commit that two commits on the branch revert.

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
-use kinds::{Commit, CommitState, GitSource};
+use kinds::{Commit, CommitState, GitSource, RolloutState};
 use lead::ServerFacts;
 use model::{CommitId, CommitName, Key, Revision};
-use plan::delivery::{failure::way_back, intake::is_news, source_order::waits_for};
+use plan::delivery::{intake::is_news, rollback, source_order::waits_for, unpushed};
 use state::{MAIN_SOURCE, View};
 
 use super::world::World;
@@ -53,8 +53,8 @@ impl World {
         let sources: Vec<&str> =
             view.list::<GitSource>(None).map(|(o, _)| &*o.key().name).collect();
         let sources = || sources.iter().copied().chain([MAIN_SOURCE]);
-        if sources().any(|source| way_back(&view, source).is_some()) {
-            return Some("the cluster has to go back".to_owned());
+        if sources().any(|source| rollback::due(&view, source).is_some()) {
+            return Some("a rollback is due".to_owned());
         }
         if self.repository.answers() {
             let is_new = |source: &str, tip: &CommitId| {
@@ -70,6 +70,14 @@ impl World {
             {
                 return Some(format!("commit {} was not looked at", tip.short()));
             }
+            let is_pushable = |source: &str| {
+                let why = unpushed::of(&view, source).map(|unpushed| unpushed.why.as_str());
+                unpushed::next_push(&view, source).is_some()
+                    && why != Some(unpushed::BRANCH_NOT_RUNNING)
+            };
+            if sources().any(is_pushable) {
+                return Some("a commit is not pushed".to_owned());
+            }
             if !self.has_exported() {
                 return Some("the status branch does not show everything".to_owned());
             }
@@ -78,8 +86,16 @@ impl World {
         let mut states = sources().filter_map(head).map(|commit| commit.status.state);
         let is_open =
             |state: &CommitState| !matches!(state, CommitState::Healthy | CommitState::Degraded);
-        let open = states.find(is_open)?;
-        Some(format!("the head is {}", report::state_word(open)))
+        if let Some(open) = states.find(is_open) {
+            return Some(format!("the head is {}", report::state_word(open)));
+        }
+        let is_rolling = |commit: &Commit| {
+            commit.status.rollout.as_ref().is_some_and(|r| r.state == RolloutState::Progressing)
+        };
+        if view.list::<Commit>(None).any(|(_, commit)| is_rolling(commit)) {
+            return Some("a rollout is in progress".to_owned());
+        }
+        None
     }
 
     /// Checks the guarantees for a world that is at rest and has no faults.

@@ -1,9 +1,9 @@
 //! The leader's work for the sources that the cluster follows, as [`lead`] says.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use kinds::GitSourceSpec;
-use lead::{Admission, AdmissionWork, KeepWork, Tip, poll_after};
+use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
 use plan::{
     delivery::{
@@ -18,7 +18,7 @@ use state::{Command, MAIN_SOURCE, View};
 use super::{
     happening::Happening,
     leadership::{FollowedSource, SourceWork},
-    repository::{UNREACHABLE, manifests},
+    repository::UNREACHABLE,
     world::World,
 };
 
@@ -27,6 +27,17 @@ const POLL: Duration = Duration::from_secs(30);
 
 /// The reason why a look gave nothing, in a word and in a sentence.
 pub(super) type LookError = (&'static str, String);
+
+/// The purpose for which a commit is read.
+#[derive(Clone, Debug)]
+pub(super) enum Reading {
+    /// To admit it.
+    New,
+    /// To restore objects of the running commit.
+    Again,
+    /// To admit it after a rebase on this tip, whose trailers count.
+    Rebased(CommitId),
+}
 
 /// An error of the log, or of an object that cannot be written.
 pub(super) fn not_recorded(why: impl ToString) -> LookError {
@@ -78,11 +89,11 @@ impl World {
             && let Some((source, work)) = leading.next_for_sources(&view, (now, clock))
         {
             match work {
-                SourceWork::Keep(unit, KeepWork::GoBack { bad, good }) => {
-                    if self.go_back(&unit, &view, &bad, &good).is_err()
+                SourceWork::Keep(_, KeepWork::RollBack(bad)) => {
+                    if self.roll_back(&view, &bad).is_err()
                         && let Some(source) = self.followed(&source)
                     {
-                        source.keeper.cannot_go_back(&unit, &bad, clock);
+                        source.keeper.postpone(&bad, clock);
                     }
                 }
                 SourceWork::Keep(unit, KeepWork::Restore(lost)) => {
@@ -140,30 +151,10 @@ impl World {
         source.follower.looked(result.is_ok(), now, |failures| poll_after(POLL, failures, 0.0));
     }
 
-    /// Takes a source back to its last good commit because its present commit has failed.
-    fn go_back(
-        &mut self,
-        source: &str,
-        view: &View,
-        bad: &CommitId,
-        good: &CommitId,
-    ) -> Result<(), String> {
-        let Some(candidate) = self.take(source, good, view, true) else {
-            self.fail(format!("the good commit {good} is gone"));
-            return Ok(());
-        };
-        if let Some(problem) = candidate.problems.first() {
-            self.fail(format!("the cluster cannot go back to {good}: {problem}"));
-            return Ok(());
-        }
-        let commands = intake::go_back(view, &candidate, bad).map_err(|e| e.to_string())?;
-        commands.into_iter().try_for_each(|command| self.record(vec![command]))
-    }
-
     /// Restores objects that the running commit has and the cluster has lost.
     fn restore(&mut self, source: &str, view: &View, lost: &BTreeSet<Key>) {
         let Some(head) = view.head_of(source).map(|head| head.commit.clone()) else { return };
-        let Some(candidate) = self.take(source, &head, view, true) else {
+        let Some(candidate) = self.take(source, &head, view, &Reading::Again) else {
             return self.fail(format!("the running commit {head} is gone"));
         };
         match drift::put_back(&candidate.wanted, lost) {
@@ -187,15 +178,23 @@ impl World {
         spec: &GitSourceSpec,
         tip: &CommitId,
     ) -> Result<(), LookError> {
+        self.confirm_pushed(source, tip)?;
         let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
-        let now = self.clocks().now;
-        if lead::tip(&view, (source, spec), tip, now) != Tip::New {
+        if lead::tip(&view, (source, spec), tip, self.clocks().now) != Tip::New {
             return Ok(());
         }
         if spec.is_by_unit() {
             return self.consider_units(source, spec, tip);
         }
-        let Some(mut candidate) = self.take(source, tip, &view, false) else {
+        self.admit_tip(source, tip)
+    }
+
+    /// Makes a tip the head of a source, with the unpushed commits on top, or records why not.
+    pub(super) fn admit_tip(&mut self, source: &str, tip: &CommitId) -> Result<(), LookError> {
+        let Some(mut first) = self.rebase(source, tip)? else { return Ok(()) };
+        let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
+        let now = self.clocks().now;
+        let Some(mut candidate) = self.take(source, tip, &view, &Reading::New) else {
             return Err(("ReferenceMissing", format!("there is no commit {tip}")));
         };
         let before = match source {
@@ -203,7 +202,8 @@ impl World {
             _ => PreviousCluster::default(),
         };
         let patience = Patience::new(now, self.config.timing.node_return_seconds);
-        self.settle_candidate(&view, candidate, before.await_nodes(&view, patience))
+        first.extend(before.await_nodes(&view, patience));
+        self.settle_candidate(&view, candidate, first).map(drop)
     }
 
     /// Brings a rendered commit into State, or the reason why it is refused.
@@ -212,7 +212,7 @@ impl World {
         view: &View,
         candidate: Candidate,
         first: Vec<Command>,
-    ) -> Result<(), LookError> {
+    ) -> Result<Option<Verdict>, LookError> {
         let mut admission = Admission::new(view, candidate, first);
         while let Some(work) = admission.next(self.clocks().now).map_err(not_recorded)? {
             // No webhook is there to be asked.
@@ -221,7 +221,7 @@ impl World {
             let outcomes = outcomes.map_err(|_| not_recorded("another server leads"))?;
             admission.ended(outcomes, |problems| problems).map_err(not_recorded)?;
         }
-        Ok(())
+        Ok(admission.verdict())
     }
 
     /// The addresses and nodes that the status branch has, for a cluster that runs no commit yet.
@@ -236,40 +236,23 @@ impl World {
         before
     }
 
-    /// Reads and renders a commit of a source against a View. `again` is for a commit that ran
-    /// before.
+    /// Reads and renders a commit of a source against a View.
     pub(super) fn take(
         &mut self,
         source: &str,
         commit: &CommitId,
         view: &View,
-        again: bool,
+        reading: &Reading,
     ) -> Option<Candidate> {
         let spec = self.spec_of(view, source);
         let mut facts = self.repository.facts(source, commit, self.clocks().now)?;
-        if again {
-            intake::again(&mut facts);
+        match reading {
+            Reading::New => {}
+            Reading::Again => intake::again(&mut facts),
+            Reading::Rebased(tip) => facts.trailers = self.repository.trailers_of(tip),
         }
         let tree = self.repository.get(commit)?.tree.clone();
-        let files = manifests(&tree, &spec.path);
-        let mut found = render::Manifests::default();
-        let mut layout = render::Layout::default();
-        for (path, bytes) in files.iter().filter(|(path, _)| render::Layout::is_kustomization(path))
-        {
-            layout.put(path, bytes);
-        }
-        for (path, bytes) in files.iter().filter(|(path, _)| layout.is_plain(path)) {
-            let key = (path.clone(), bytes.clone());
-            let rendered = || Arc::new(render::render_file(path, bytes));
-            let file = self.rendered.entry(key).or_insert_with(rendered).clone();
-            found.put(file, &mut BTreeSet::new());
-        }
-        let mut held: render::MemoryFiles<'_> =
-            tree.iter().map(|(p, b)| (p.as_str(), &b[..])).collect();
-        for folder in layout.roots() {
-            let built = render::render_kustomization(&folder, &mut held);
-            found.put(Arc::new(built), &mut BTreeSet::new());
-        }
+        let (found, _) = self.render(&tree, &spec.path);
         Some(intake::candidate(view, &spec, facts, &found, None, Vec::new()))
     }
 }

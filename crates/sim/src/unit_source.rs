@@ -8,13 +8,17 @@ use std::{
 use kinds::{GitSource, GitSourceSpec};
 use lead::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key};
-use plan::delivery::units::{self, Folder, Tip};
+use plan::delivery::{
+    intake::is_news,
+    units::{self, Folder, Tip},
+    unpushed,
+};
 use render::Layout;
 use state::View;
 
 use super::{
     repository::{Repository, manifests},
-    source::{LookError, not_recorded},
+    source::{LookError, Reading, not_recorded},
     world::World,
 };
 
@@ -47,7 +51,7 @@ impl World {
                     round.judge(due, claims);
                 }
                 Some(UnitsWork::Judge { unit, taken }) => {
-                    if let Err(error) = self.judge(&view, &unit, &tip.commit, &taken) {
+                    if let Err(error) = self.judge(&unit, &tip.commit, &taken) {
                         round.failed();
                         failed = Some(error);
                     }
@@ -92,7 +96,7 @@ impl World {
     ) -> BTreeMap<String, BTreeSet<Key>> {
         let names: BTreeSet<String> = due.iter().map(|unit| unit.name.clone()).collect();
         let claims = |name: &String| {
-            let candidate = self.take(name, tip, view, false)?;
+            let candidate = self.take(name, tip, view, &Reading::New)?;
             Some((name.clone(), units::claims(view, &candidate, &names)?))
         };
         names.iter().filter_map(claims).collect()
@@ -100,16 +104,24 @@ impl World {
 
     fn judge(
         &mut self,
-        view: &View,
         unit: &DueUnit,
         tip: &CommitId,
         taken: &BTreeSet<Key>,
     ) -> Result<(), LookError> {
-        let Some(mut candidate) = self.take(&unit.name, tip, view, false) else { return Ok(()) };
+        self.confirm_pushed(&unit.name, tip)?;
+        let view = &self.view().ok_or_else(|| not_recorded("another server leads"))?;
+        let is_base = unpushed::of(view, &unit.name).is_some_and(|all| all.base == tip.as_str());
+        if is_base && !is_news(view, &unit.name, tip, self.clocks().now) {
+            return Ok(());
+        }
+        let Some(first) = self.rebase(&unit.name, tip)? else { return Ok(()) };
+        let Some(mut candidate) = self.take(&unit.name, tip, view, &Reading::New) else {
+            return Ok(());
+        };
         units::hand_over(&mut candidate, taken);
         match units::is_known(view, &candidate, unit.is_precaution) {
             true => Ok(()),
-            false => self.settle_candidate(view, candidate, Vec::new()),
+            false => self.settle_candidate(view, candidate, first).map(drop),
         }
     }
 }

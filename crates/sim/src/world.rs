@@ -38,6 +38,8 @@ pub(super) struct World {
     pub(super) log: Log,
     pub(super) leading: Option<Leadership>,
     pub(super) repository: Repository,
+    /// The uids of the claims whose deletion a person has approved.
+    pub(super) approved_claims: BTreeSet<String>,
     pub(super) rendered: BTreeMap<(String, Arc<[u8]>), Arc<FileResult>>,
     pub(super) nodes: BTreeMap<NodeName, Node>,
     pub(super) behaviour: Behaviour,
@@ -100,6 +102,7 @@ impl World {
             log: Log::new(planted),
             leading: None,
             repository: Repository::new(planted),
+            approved_claims: BTreeSet::new(),
             rendered: BTreeMap::new(),
             nodes: BTreeMap::new(),
             behaviour: Behaviour::default(),

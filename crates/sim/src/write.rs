@@ -1,33 +1,95 @@
-//! The leader's work for a write through the API that becomes a commit, as [`lead`] says.
+//! The leader's work for writes through the API that become commits, and for `mainstay rollback`,
+//! as [`lead`] says.
 
-use lead::{PushEnd, WriteWork, Writer};
-use model::{CommitFailure, CommitId};
-use state::MAIN_SOURCE;
+use kinds::UnpushedCommit;
+use lead::{PushEnd, WriteKind, WriteWork, Writer};
+use model::{CommitFailure, CommitId, Key, Problem};
+use plan::delivery::{
+    freeze,
+    purpose::{OPERATION_TRAILER, Operation},
+    repository::Repository as _,
+    rollback, unpushed,
+};
+use render::edit::{Delta, Edit};
+use serde_json::json;
+use state::{MAIN_SOURCE, View};
 
 use super::{
-    repository::{PROTECTED, Tree, UNREACHABLE, changed},
-    verbs::Stage,
+    manifest,
+    mirror::Mirror,
+    repository::{Delivery, PROTECTED, Tree, UNREACHABLE, changed},
+    rollback::problems_of,
+    source::Reading,
+    verbs::{Stage, VerbResult},
     world::World,
 };
 
-/// A write: the name of its commit, and the files before and after it.
-struct Edit<'a> {
-    name: &'a str,
-    before: Tree,
-    after: Tree,
+/// What a writer asks for.
+enum Request {
+    /// The changes between two sets of files.
+    Files { before: Tree, after: Tree },
+    /// An operational change of a workload.
+    Operation { key: Key, operation: Operation, delta: Delta },
+    /// A rollback to this commit, or to the default target.
+    Rollback(Option<CommitId>),
 }
 
 impl Stage {
     /// Makes the changes of the working copy by a write through the API.
     pub(super) fn write_commit(&mut self, name: &str) {
         let before = self.world.repository.tree_of(self.pulled.as_ref());
-        let edit = Edit { name, before, after: self.tree.clone() };
-        let answer = match self.world.commit_edit(&edit) {
+        self.request(name, &Request::Files { before, after: self.tree.clone() });
+    }
+
+    /// Scales a workload, or restarts it when there is no number, as kubectl does.
+    pub(super) fn operate(
+        &mut self,
+        workload: &str,
+        replicas: Option<u32>,
+        name: &str,
+    ) -> VerbResult {
+        let view = self.world.view().ok_or("nobody leads")?;
+        let (namespace, app) = manifest::split(workload);
+        let mut keys = kinds::workloads().into_iter().map(|kind| Key::new(kind, namespace, app));
+        let key = keys.find(|key| view.origin_in(MAIN_SOURCE, key).is_some());
+        let key = key.ok_or_else(|| format!("there is no workload {workload}"))?;
+        let set = |path: &[&str], value| {
+            let wrap = |delta, field: &&str| Delta::Map(vec![((*field).to_owned(), delta)]);
+            path.iter().rev().fold(Delta::Set(value), wrap)
+        };
+        let restarted =
+            ["spec", "template", "metadata", "annotations", "kubectl.kubernetes.io/restartedAt"];
+        let (operation, delta) = match replicas {
+            Some(replicas) => (Operation::Scale, set(&["spec", "replicas"], json!(replicas))),
+            None => (Operation::Restart, set(&restarted, json!(name))),
+        };
+        self.request(name, &Request::Operation { key, operation, delta });
+        Ok(())
+    }
+
+    /// Runs `mainstay rollback`.
+    pub(super) fn roll_back(&mut self, target: Option<&str>, name: &str) -> VerbResult {
+        let target = target.map(|target| self.commit_id(target)).transpose()?;
+        self.request(name, &Request::Rollback(target));
+        Ok(())
+    }
+
+    fn request(&mut self, name: &str, request: &Request) {
+        let (tip, cluster) = (self.world.repository.tip.clone(), self.world.log.term);
+        let result = self.world.commit_request(name, request);
+        let is_interrupted = self.world.log.term != cluster || self.world.view().is_none();
+        let is_mine = |id: &CommitId| self.world.story.names.of(id.as_str()) == name;
+        let is_pushed = self.world.repository.tip != tip
+            && self.world.repository.tip.as_ref().is_some_and(is_mine);
+        let answer = match result {
             Ok(commit) => {
-                self.world.examine_edit(&edit, &commit);
+                self.world.examine_write(name, request, &commit);
                 "is done".to_owned()
             }
             Err(CommitFailure::Unavailable(why)) => format!("is not known to be done: {why}"),
+            Err(failure) if is_pushed && !is_interrupted => {
+                return self.world.fail(format!("{name} was pushed, and fails: {failure:?}"));
+            }
             Err(CommitFailure::Forbidden(why)) => format!("is forbidden: {why}"),
             Err(CommitFailure::Refused(problems)) => {
                 let all: Vec<&str> = problems.iter().map(|problem| &*problem.message).collect();
@@ -41,20 +103,36 @@ impl Stage {
 }
 
 impl World {
-    fn commit_edit(&mut self, edit: &Edit<'_>) -> Result<CommitId, CommitFailure> {
-        let mut writer = Writer::new(None, false);
+    fn commit_request(&mut self, name: &str, request: &Request) -> Result<CommitId, CommitFailure> {
+        let is_change = matches!(request, Request::Files { .. });
+        let mut writer =
+            Writer::new(None, if is_change { WriteKind::Change } else { WriteKind::Operation });
         loop {
             let view = self.view().ok_or_else(|| CommitFailure::not_now("nobody leads"))?;
             match writer.next(&view)? {
                 WriteWork::Look if !self.repository.answers() => {
-                    return Err(CommitFailure::not_now(UNREACHABLE));
+                    writer.failed(CommitFailure::not_now(UNREACHABLE))?;
                 }
                 WriteWork::Look => {
                     let tip = self.repository.tip.clone();
                     tip.iter().try_for_each(|tip| self.consider_main(tip))?;
                     writer.looked(tip);
                 }
-                WriteWork::Push(base) => writer.pushed(self.push_edit(edit, base)?),
+                WriteWork::Push(parent) => {
+                    match self.store_commit(&view, name, request, parent.as_ref())? {
+                        None => writer.pushed(PushEnd::Nothing),
+                        Some(commit) => match self.push_commit(&view, parent.as_ref(), commit) {
+                            Ok(end) => writer.pushed(end),
+                            Err(failure) => writer.failed(failure)?,
+                        },
+                    }
+                }
+                WriteWork::Apply(parent) => {
+                    match self.store_commit(&view, name, request, Some(&parent))? {
+                        None => writer.pushed(PushEnd::Nothing),
+                        Some(commit) => writer.pushed(self.apply_commit(&view, &parent, commit)?),
+                    }
+                }
                 WriteWork::Admit(commit) => {
                     self.crash_between().map_err(CommitFailure::not_now)?;
                     self.consider_main(&commit)?;
@@ -71,41 +149,103 @@ impl World {
         considered.map_err(|(_, why)| CommitFailure::not_now(why))
     }
 
-    /// Pushes a commit on top of `base`, as `git::Mirror::change` does.
-    fn push_edit(
+    /// Stores and checks the commit for a request; `None` when it changes no file.
+    fn store_commit(
         &mut self,
-        edit: &Edit<'_>,
-        base: Option<CommitId>,
-    ) -> Result<PushEnd, CommitFailure> {
-        let remote = &mut self.repository;
-        let files = remote.tree_of(base.as_ref());
-        let tree = changed(files.clone(), &edit.before, &edit.after);
-        let end = match () {
-            () if tree == files => return Ok(PushEnd::Nothing),
-            () if remote.is_down => return Err(CommitFailure::not_now(UNREACHABLE)),
-            () if remote.is_protected => {
-                return Err(CommitFailure::Forbidden(PROTECTED.to_owned()));
+        view: &View,
+        name: &str,
+        request: &Request,
+        parent: Option<&CommitId>,
+    ) -> Result<Option<CommitId>, CommitFailure> {
+        let refused =
+            |message| CommitFailure::Refused(vec![Problem { message, ..Problem::default() }]);
+        let files = self.repository.tree_of(parent);
+        let mut mirror = Mirror { world: self, view, source: MAIN_SOURCE };
+        let (tree, message) = match (request, parent) {
+            (Request::Files { before, after }, _) => {
+                (changed(files.clone(), before, after), format!("{name}\n"))
             }
-            () if remote.tip != base => PushEnd::Moved,
-            () => {
-                let id = remote.commit(tree, &format!("{}\n", edit.name), base, self.now);
-                self.story.names.give(id.as_str(), edit.name);
-                self.story.names.give(id.short(), edit.name);
-                remote.tip = Some(id.clone());
-                PushEnd::Done(id)
+            (_, None) => return Err(CommitFailure::Gone),
+            (Request::Operation { key, operation, delta }, Some(parent)) => {
+                let changes = mirror.edit(parent, key, &Edit::Change(delta.clone()));
+                let changes =
+                    changes.map_err(CommitFailure::not_now)?.ok_or(CommitFailure::Gone)?;
+                let edited = mirror.scratch(parent, &changes).map_err(CommitFailure::not_now)?;
+                let message = format!("{name}\n\n{OPERATION_TRAILER}: {}\n", operation.as_str());
+                (self.repository.tree_of(Some(&edited)), message)
+            }
+            (Request::Rollback(target), Some(parent)) => {
+                let target = target.clone().map_or_else(|| rollback::default_target(view), Ok);
+                let built =
+                    target.and_then(|target| rollback::manual(&mut mirror, view, parent, &target));
+                let built = built.map_err(|why| refused(format!("nothing to roll back: {why}")))?;
+                (self.repository.tree_of(Some(&built.files)), built.message)
             }
         };
-        remote.answer(end).map_err(CommitFailure::not_now)
+        if tree == files {
+            return Ok(None);
+        }
+        let commit = self.own_commit(name, tree, &message, parent);
+        let candidate =
+            self.take(MAIN_SOURCE, &commit, view, &Reading::New).ok_or(CommitFailure::Gone)?;
+        let problems = problems_of(view, &candidate);
+        match candidate.held {
+            _ if !problems.is_empty() => Err(CommitFailure::Refused(problems)),
+            Some(hold) => Err(CommitFailure::Forbidden(freeze::words(&hold))),
+            None => Ok(Some(commit)),
+        }
+    }
+
+    /// Pushes a commit, together with the unpushed commits below it.
+    fn push_commit(
+        &mut self,
+        view: &View,
+        parent: Option<&CommitId>,
+        commit: CommitId,
+    ) -> Result<PushEnd, CommitFailure> {
+        let Some((parent, base)) = parent.zip(unpushed::base(view, MAIN_SOURCE)) else {
+            self.repository.tip = Some(commit.clone());
+            return Ok(PushEnd::Done(commit));
+        };
+        match self.repository.deliver(&base, &commit) {
+            Ok(Delivery::Done) => Ok(PushEnd::Done(commit)),
+            Ok(Delivery::Moved) => Ok(PushEnd::Moved),
+            Ok(Delivery::Unconfirmed) => self.apply_commit(view, parent, commit),
+            Err(PROTECTED) => Err(CommitFailure::Forbidden(PROTECTED.to_owned())),
+            Err(why) => Err(CommitFailure::not_now(why)),
+        }
+    }
+
+    /// Makes a commit the head before it is pushed.
+    fn apply_commit(
+        &mut self,
+        view: &View,
+        parent: &CommitId,
+        commit: CommitId,
+    ) -> Result<PushEnd, CommitFailure> {
+        let candidate =
+            self.take(MAIN_SOURCE, &commit, view, &Reading::New).ok_or(CommitFailure::Gone)?;
+        let (id, subject) = (commit.to_string(), candidate.spec.subject.clone());
+        let entry = UnpushedCommit { id, subject, ..UnpushedCommit::default() };
+        let commits = unpushed::extended(view, MAIN_SOURCE, parent, entry);
+        let commits = commits.ok_or_else(|| CommitFailure::not_now(unpushed::too_many()))?;
+        let verdict = self.admit_unpushed(view, candidate, commits, Vec::new());
+        self.examine_own_commit(&commit, verdict.map_err(|(_, why)| CommitFailure::not_now(why))?);
+        Ok(PushEnd::Applied(commit))
     }
 
     /// Checks that an acknowledged write is in the commit that the answer names, and that State
     /// knows this commit.
-    fn examine_edit(&mut self, edit: &Edit<'_>, commit: &CommitId) {
+    fn examine_write(&mut self, name: &str, request: &Request, commit: &CommitId) {
         let files = self.repository.tree_of(Some(commit));
         let is_known =
             self.view().is_some_and(|view| view.commit_of(MAIN_SOURCE, commit).is_some());
-        if !is_known || changed(files.clone(), &edit.before, &edit.after) != files {
-            self.fail(format!("the write {} was acknowledged and is lost", edit.name));
+        let is_missing = match request {
+            Request::Files { before, after } => changed(files.clone(), before, after) != files,
+            Request::Operation { .. } | Request::Rollback(_) => false,
+        };
+        if !is_known || is_missing {
+            self.fail(format!("the write {name} was acknowledged and is lost"));
         }
     }
 }

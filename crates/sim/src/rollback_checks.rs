@@ -1,0 +1,97 @@
+//! The guarantees of rollbacks, checked against the repository and the changes of State.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use lead::Verdict;
+use model::{CommitId, CommitName, Object};
+use plan::delivery::{purpose::REVERT_TRAILER, rollback::Rollback};
+use state::{Change, View};
+
+use super::world::World;
+
+impl World {
+    /// Checks that a claim is only deleted when a person has approved it. The approval of a push
+    /// covers what its Namespaces and owners take along later.
+    pub(super) fn examine_claims(&mut self, before: &View, after: &View, changes: &[&Change]) {
+        for (source, head) in after.heads() {
+            if before.head_of(source).is_some_and(|old| old.commit == head.commit) {
+                continue;
+            }
+            // A rebased commit runs with the trailers of the person's commit below it.
+            let unpushed =
+                after.commit_of(source, &head.commit).and_then(|c| c.status.unpushed.as_ref());
+            let base = unpushed.and_then(|unpushed| CommitId::parse(&unpushed.base));
+            let base = base.filter(|base| {
+                !before.head_of(source).is_some_and(|old| {
+                    self.repository.contains(&old.commit, base)
+                        && self.repository.contains(&head.commit, &old.commit)
+                })
+            });
+            let trailers = self.repository.trailers_of(base.as_ref().unwrap_or(&head.commit));
+            let has = |name: &str| trailers.iter().any(|(key, _)| key == name);
+            if has(render::TRAILER) && !has(REVERT_TRAILER) {
+                let claims = before.list::<PersistentVolumeClaim>(None);
+                let is_spared = |claim: &Object| after.origin(claim.key()).is_some();
+                let approved = claims.map(|(claim, _)| claim).filter(|claim| !is_spared(claim));
+                self.approved_claims.extend(approved.map(|claim| claim.uid().to_owned()));
+            }
+        }
+        for change in changes.iter().filter(|change| change.key.is::<PersistentVolumeClaim>()) {
+            let Some(old) = change.old.as_ref().filter(|old| !old.is_terminating()) else {
+                continue;
+            };
+            let is_ephemeral =
+                old.owners().iter().any(|owner| owner.kind == <Pod as k8s_openapi::Resource>::KIND);
+            let is_deleted = change.new.as_ref().is_none_or(Object::is_terminating);
+            if is_deleted && !is_ephemeral && !self.approved_claims.contains(old.uid()) {
+                self.fail(format!("{} was deleted without a person's approval", change.key));
+            }
+        }
+    }
+
+    /// Checks that a rollback changes only files that the commits at fault changed, and that it
+    /// does not undo a rollback.
+    pub(super) fn examine_rollback(&mut self, view: &View, bad: &CommitName, rollback: &Rollback) {
+        let differences = |from: Option<&CommitId>, to: &CommitId| {
+            let (from, to) = (self.repository.tree_of(from), self.repository.tree_of(Some(to)));
+            let paths =
+                from.keys().chain(to.keys()).filter(|path| from.get(*path) != to.get(*path));
+            paths.cloned().collect::<BTreeSet<String>>()
+        };
+        let failure = view.commit(bad).and_then(|commit| commit.status.failure.as_ref());
+        let mut at_fault = BTreeSet::new();
+        for id in failure.iter().flat_map(|f| &f.commits).filter_map(|id| CommitId::parse(id)) {
+            let rollout = view.commit_of(&bad.source, &id).and_then(|c| c.status.rollout.as_ref());
+            let base = rollout.and_then(|rollout| CommitId::parse(rollout.base.as_deref()?));
+            at_fault.extend(differences(base.as_ref(), &id));
+        }
+        let mut wrong = None;
+        let named =
+            rollback.message.lines().filter_map(|line| line.strip_prefix("This reverts commit "));
+        for id in named.filter_map(|id| CommitId::parse(id.trim_end_matches('.'))) {
+            let parent = self.repository.get(&id).and_then(|commit| commit.parent.as_ref());
+            at_fault.extend(differences(parent, &id));
+            if self.repository.trailers_of(&id).iter().any(|(key, _)| key == REVERT_TRAILER) {
+                wrong = Some(format!("the revert {id} was reverted"));
+            }
+        }
+        if let Some(path) =
+            differences(Some(&rollback.parent), &rollback.files).difference(&at_fault).next()
+        {
+            wrong = Some(format!(
+                "the rollback of {bad} changes {path}, which no commit at fault changed"
+            ));
+        }
+        if let Some(text) = wrong {
+            self.fail(text);
+        }
+    }
+
+    /// Checks that the cluster did not reject a commit that it made itself.
+    pub(super) fn examine_own_commit(&mut self, commit: &CommitId, verdict: Option<Verdict>) {
+        if verdict == Some(Verdict::Refused) {
+            self.fail(format!("the cluster rejected its own commit {commit}"));
+        }
+    }
+}
