@@ -452,6 +452,7 @@ fn upkeep(config: &AgentConfig) -> Result<agent::upkeep::Rules, String> {
             unused_max: images.unused_seconds_max.map(seconds),
         },
         every_image: images.include_foreign,
+        trash: crate::node::trash::Retention(seconds(config.volumes.trash_seconds.into())),
     })
 }
 
@@ -466,13 +467,13 @@ fn stop(dir: &Path, clean: bool) -> Result<(), Error> {
     // Nothing that is removed depends on the address.
     let options = options(dir, &config, Ipv4Addr::LOCALHOST.into())?;
     let problems = machine::runtime()?.block_on(agent::clean(&options, agent::ClaimData::Keep));
-    let kept = options.claims().list().unwrap_or_default();
-    if !kept.is_empty() {
+    let kept = options.claim_count().unwrap_or_default();
+    if kept > 0 {
         eprintln!(
             "{} still has the data of {} claims: a cluster that this machine joins finds them again; \
              delete the folder when nobody needs them",
             dir.join("volumes").display(),
-            kept.len()
+            kept
         );
     }
     match problems.is_empty() {

@@ -10,7 +10,7 @@ use axum::{
     body::Bytes,
     http::{HeaderValue, StatusCode, header},
 };
-use futures_util::TryStreamExt;
+use futures_util::{Stream, TryStreamExt};
 use hyper::{Method, Request, Response, Uri, body::Incoming};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
@@ -33,9 +33,6 @@ const NEXT_AFTER: Duration = Duration::from_secs(3);
 const ANSWER_SECONDS_MAX: u64 = 70;
 /// Most bytes of an answer: status and plan of 10,000 objects are a few MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
-
-/// Bytes of a file that are read in one step.
-const FILE_PIECE_BYTES: usize = 256 << 10;
 
 /// The fields of `endpoints.json` that the verbs need.
 #[derive(Deserialize)]
@@ -199,15 +196,14 @@ impl Client {
         Err(refusal(&Answer::read(response, ANSWER_BYTES_MAX, limit).await))
     }
 
-    /// Sends a file and reads the answer, without a time limit for the file.
-    pub(super) async fn put_file(
+    /// Sends a stream and reads the answer, without a time limit for the stream.
+    pub(super) async fn put_stream(
         &self,
         path: &str,
-        file: tokio::fs::File,
+        stream: impl Stream<Item = std::io::Result<Bytes>> + Send + 'static,
         progress: &Progress,
     ) -> Result<(), Error> {
         let count = progress.counter();
-        let stream = tokio_util::io::ReaderStream::with_capacity(file, FILE_PIECE_BYTES);
         let stream = stream.inspect_ok(move |piece| count(piece.len()));
         let credential = self.login.credential().await?;
         let mut request = self.request(Method::PUT, path, Bytes::new())?;

@@ -48,6 +48,7 @@ pub(super) const EXAMPLES: [&str; 45] = [
     "mainstay volume list",
     "mainstay volume backup data -n shop --to data.tar",
     "mainstay volume restore data -n shop --from data.tar",
+    "mainstay volume undelete data -n shop",
     "mainstay rebalance --dry-run",
     "mainstay events -n shop",
     "mainstay top --kubeconfig ann.kubeconfig",

@@ -46,7 +46,9 @@ pub(super) async fn run(verb: &Verb) -> Result<(), Error> {
     if let Some(path) = &verb.keygen {
         let recipient = new_key(path)?;
         output::say(&format!(
-            "name it on every server as source.decryption.ageKeyFile: {}",
+            "the private key is in {}\n\
+             for sealed Secrets: name it on every server as source.decryption.ageKeyFile\n\
+             for backups: keep it away from the servers and from the backups",
             path.display()
         ));
         return output::write(format!("{recipient}\n").as_bytes());

@@ -216,8 +216,25 @@ pub(super) fn claims(lines: &[ClaimLine]) -> String {
             [&line.namespace, &line.claim, &line.phase, &line.size, &line.class, &line.node];
         cells.into_iter().chain([&pods]).cloned().collect()
     };
+    let (trash, live): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.is_deleted());
+    let rows: Vec<_> = live.into_iter().map(row).collect();
+    let live = table(&["NAMESPACE", "CLAIM", "PHASE", "SIZE", "CLASS", "NODE", "USED BY"], &rows);
+    if trash.is_empty() { live } else { format!("{live}\nIn the trash:\n{}", self::trash(&trash)) }
+}
+
+pub(super) fn trash(lines: &[&ClaimLine]) -> String {
+    let time = |at: Option<i64>| {
+        let time = at.map(|at| crate::model::Timestamp(at).to_time().0);
+        time.map(|time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()).unwrap_or_default()
+    };
+    let row = |line: &&ClaimLine| {
+        let names = [&line.namespace, &line.claim, &line.node].map(String::clone);
+        let deletion = [time(line.deleted_at), short(&line.deleted_by).to_owned()];
+        let rest = [time(line.expires_at), line.folder.clone()];
+        names.into_iter().chain(deletion).chain(rest).collect()
+    };
     let rows: Vec<_> = lines.iter().map(row).collect();
-    table(&["NAMESPACE", "CLAIM", "PHASE", "SIZE", "CLASS", "NODE", "USED BY"], &rows)
+    table(&["NAMESPACE", "CLAIM", "NODE", "DELETED", "COMMIT", "KEPT UNTIL", "ID"], &rows)
 }
 
 pub(super) fn check(lines: &[CheckLine]) -> String {

@@ -1,5 +1,5 @@
 //! The data of claims: they stay through new pods, restarts of agents and renamed files, and are
-//! deleted only with approval.
+//! deleted only with approval, and come back from the trash.
 
 use serde_json::{Value, json};
 
@@ -65,9 +65,15 @@ fn data_stay_with_their_claim_until_its_deletion_is_approved() {
     // A restore from a backup undoes later changes; it is refused while a pod uses the claim.
     let (dir, copy) = (w.server_dir(1), w.path("data.tar"));
     let (dir, copy) = (dir.to_str().unwrap(), copy.to_str().unwrap());
-    w.ok(1, &["volume", "backup", "data", "-n", "shop", "--to", copy, "--dir", dir]);
+    let key = w.path("backup.key");
+    let key = key.to_str().unwrap();
+    let recipient = w.ok(1, &["seal", "--keygen", key]);
+    let of_claim = ["data", "-n", "shop", "--dir", dir];
+    let backup = ["volume", "backup", "--to", copy, "--recipient", recipient.trim()];
+    w.ok(1, &[&backup[..], &of_claim].concat());
     assert_eq!(second.run(&w, "web", &["write", "/data/mark", "lost"]).0, 0);
-    let restore = ["volume", "restore", "data", "-n", "shop", "--from", copy, "--dir", dir];
+    let restore =
+        [&["volume", "restore", "--from", copy, "--age-key", key][..], &of_claim].concat();
     let (refused, code) = w.fails(1, &restore);
     assert!(refused.contains("is in use by web-") && code == 2, "{code}: {refused}");
     let mut none = shop("2");
@@ -78,13 +84,14 @@ fn data_stay_with_their_claim_until_its_deletion_is_approved() {
     let second = pods(&w, &[1], "shop/web-").remove(0);
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
 
-    // A commit without the claim is refused; with the trailer it is admitted, and the data are
-    // deleted.
-    let folders = || {
-        let list = std::fs::read_dir(w.agent_dir(1).join("volumes")).into_iter().flatten();
-        list.filter(|e| e.as_ref().unwrap().file_name() != "removed").count()
+    // A commit without the claim is refused; with the trailer it is admitted, and the data go to
+    // the trash, where those that the restore has replaced are already.
+    let trash = || -> Vec<Value> {
+        let list = w.ok(1, &["volume", "list", "-o", "json", "--dir", dir]);
+        let lines: Vec<Value> = serde_json::from_str(&list).unwrap();
+        lines.into_iter().filter(|line| line["phase"] == "Deleted").collect()
     };
-    assert_eq!(folders(), 2, "a folder and its label");
+    let replaced = until("the replaced data are in the trash", || trash().pop());
     std::fs::remove_dir_all(w.path("work/moved")).unwrap();
     std::fs::remove_file(w.path("work/web.json")).unwrap();
     let refused = w.push(&[], "no more");
@@ -92,5 +99,30 @@ fn data_stay_with_their_claim_until_its_deletion_is_approved() {
     assert!(note.contains("deletes PersistentVolumeClaim shop/data and all it holds"), "{note}");
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
     w.push(&[], "no more\n\nPrune-Approved: yes");
-    until("the data are gone", || (folders() == 0).then_some(()));
+    until("the data are in the trash", || (trash().len() == 2).then_some(()));
+    assert!(w.ok(1, &["volume", "list", "--dir", dir]).contains("In the trash:"));
+
+    // A revert of the commit that removed the file brings the data back.
+    let files = [("data.json", claim("2Gi")), ("web.json", shop("2").to_string())];
+    let files = files.each_ref().map(|(path, text)| (*path, text.as_str()));
+    let mark = || pods(&w, &[1], "shop/web-").remove(0).run(&w, "web", &["cat", "/data/mark"]).1;
+    w.healthy(1, &w.push(&files, &format!("Revert\n\nThis reverts commit {refused}.")));
+    assert_eq!(mark(), "kept");
+
+    // `undelete` replaces the data of a claim that exists.
+    let undelete = |id: &Value| {
+        let id = id.as_str().unwrap();
+        let undelete = ["volume", "undelete", "data", "-n", "shop", "--id", id, "--dir", dir];
+        until("the data are undeleted", || w.mainstay(1, &undelete).status.success().then_some(()));
+    };
+    w.healthy(1, &w.push(&[("web.json", &none.to_string())], "stop"));
+    undelete(&replaced["folder"]);
+
+    // Without a claim, it leaves the data for the next claim of that name.
+    std::fs::remove_file(w.path("work/data.json")).unwrap();
+    let deleting = w.push(&[], "delete\n\nPrune-Approved: yes");
+    let is_deleted = |line: &Value| line["deletedBy"] == deleting.as_str();
+    undelete(&until("the claim is deleted", || trash().into_iter().find(is_deleted))["folder"]);
+    w.healthy(1, &w.push(&files, "create again"));
+    assert_eq!(mark(), "lost");
 }

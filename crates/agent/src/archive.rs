@@ -3,39 +3,68 @@
 //!
 //! The folder is packed in its present state, even while pods write to it; only with stopped pods
 //! is the archive consistent. An archive that is written replaces the folder as a whole, or not at
-//! all.
+//! all, and only while no pod uses it. Folders in the trash can be read, and undeleted.
 
-use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, io, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
 use axum::{
-    Router,
+    Json, Router,
     body::{Body, Bytes},
-    extract::{Path as UrlPath, Request, State},
+    extract::{Path as UrlPath, Query, Request, State},
     http::{StatusCode, header},
     response::{IntoResponse, Response},
-    routing::get,
+    routing::{get, post},
 };
-use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::io::duplex;
+use futures_util::{Stream, StreamExt, stream};
+use k8s_openapi::api::core::v1::Pod;
+use model::VolumeFolder;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::{io::duplex, sync::Notify, task::spawn_blocking, time::timeout};
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
-use super::claim_folders::ClaimFolders;
+use super::{claim_folders::ClaimFolders, clock, docker::Machine, driver::PodsHandle};
 
 /// Size of the buffer between the disk and the network.
 const PIPE_BYTES: usize = 256 << 10;
 
-/// `/volumes/{folder}`
-pub(super) fn router(folders: ClaimFolders) -> Router {
-    Router::new().route("/volumes/{folder}", get(read).put(write)).with_state(folders)
+/// Longest pause in an archive that is received: pods wait for a restore whose sender has vanished.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Clone)]
+struct Volumes {
+    folders: ClaimFolders,
+    pods: PodsHandle<Machine>,
+    /// Notified when the list of folders may have changed.
+    changed: Arc<Notify>,
 }
 
-async fn read(State(folders): State<ClaimFolders>, UrlPath(id): UrlPath<String>) -> Response {
-    let path = match folders.path(&id) {
-        Ok(path) if path.is_dir() => path,
-        _ => return missing(&id),
+/// The claim of a folder that is missing; with it, a restore creates the folder.
+#[derive(Deserialize)]
+struct ClaimQuery {
+    namespace: Option<String>,
+    claim: Option<String>,
+}
+
+/// `/volumes/{folder}`, `/volumes/{folder}/undelete`
+pub(super) fn router(
+    folders: ClaimFolders,
+    pods: PodsHandle<Machine>,
+    changed: Arc<Notify>,
+) -> Router {
+    Router::new()
+        .route("/volumes/{folder}", get(read).put(write))
+        .route("/volumes/{folder}/undelete", post(undelete))
+        .with_state(Volumes { folders, pods, changed })
+}
+
+async fn read(State(volumes): State<Volumes>, UrlPath(id): UrlPath<String>) -> Response {
+    let places = [volumes.folders.path(&id), volumes.folders.trashed_path(&id)];
+    let Some(path) = places.into_iter().flatten().find(|path| path.is_dir()) else {
+        return missing(&id);
     };
     let (inside, outside) = duplex(PIPE_BYTES);
-    let packing = tokio::task::spawn_blocking(move || pack(&path, SyncIoBridge::new(inside)));
+    let packing = spawn_blocking(move || pack(&path, SyncIoBridge::new(inside)));
     // An incomplete archive must not look complete: the error ends the connection.
     let end = stream::once(async move {
         match packing.await {
@@ -49,30 +78,86 @@ async fn read(State(folders): State<ClaimFolders>, UrlPath(id): UrlPath<String>)
 }
 
 async fn write(
-    State(folders): State<ClaimFolders>,
+    State(Volumes { folders, pods, changed }): State<Volumes>,
     UrlPath(id): UrlPath<String>,
+    Query(query): Query<ClaimQuery>,
     request: Request,
 ) -> Response {
-    if !folders.path(&id).is_ok_and(|path| path.is_dir()) {
-        return missing(&id);
+    let named = query.namespace.zip(query.claim);
+    let named = named.map(|(namespace, claim)| VolumeFolder { namespace, claim, id: id.clone() });
+    let Some(folder) = folders.folder(&id).ok().or(named) else { return missing(&id) };
+    let unchanged = |code: StatusCode, why: &dyn std::fmt::Display| {
+        refusal(code, &format!("the archive was not restored, the data are as before: {why}"))
+    };
+    // First no further pod may mount the folder; then those that have it are counted.
+    let restore = match folders.begin_restore(&folder) {
+        Ok(restore) => restore,
+        Err(error) => return unchanged(StatusCode::CONFLICT, &error),
+    };
+    let Ok(described) = pods.described().await else {
+        return unchanged(StatusCode::SERVICE_UNAVAILABLE, &"the agent is stopping");
+    };
+    let mut all = described.iter().filter_map(|pod| model::read::<Pod>(pod).ok());
+    if let Some(user) = all.find(|pod| node::trash::is_user(pod, &folder)) {
+        let name = user.metadata.name.unwrap_or_default();
+        return unchanged(
+            StatusCode::CONFLICT,
+            &format!("pod {name} uses the claim; stop it first"),
+        );
     }
-    let stream = request.into_body().into_data_stream().map_err(io::Error::other);
-    let reader = SyncIoBridge::new(StreamReader::new(stream));
-    let written = tokio::task::spawn_blocking(move || {
-        folders.replace(&id, |into| unpack(reader, into))?;
-        folders.sweep()
+    let reader = SyncIoBridge::new(StreamReader::new(Box::pin(chunks(request.into_body()))));
+    let written = spawn_blocking(move || {
+        let filled = restore.fill(|into| unpack(reader, into));
+        let committed = filled.map(|()| restore.commit(clock::now()));
+        changed.notify_one();
+        committed
     });
     match written.await.map_err(io::Error::other).flatten() {
-        Ok(()) => StatusCode::NO_CONTENT.into_response(),
-        Err(error) => {
-            let text = format!("the archive was not restored, the data are as before: {error}");
-            (StatusCode::BAD_REQUEST, text).into_response()
+        Ok(Ok(())) => StatusCode::NO_CONTENT.into_response(),
+        Ok(Err(error)) => {
+            let text = format!(
+                "the archive was unpacked, but not put in place: {error}; repair the disk and \
+                 restart the agent, which completes or discards the restore"
+            );
+            refusal(StatusCode::INTERNAL_SERVER_ERROR, &text)
         }
+        Err(error) => unchanged(StatusCode::BAD_REQUEST, &error),
+    }
+}
+
+/// The parts of a body; an error when the sender falls silent.
+fn chunks(body: Body) -> impl Stream<Item = io::Result<Bytes>> {
+    stream::unfold(body.into_data_stream(), |mut body| async move {
+        let chunk = match timeout(SILENCE_MAX, body.next()).await {
+            Ok(chunk) => chunk?.map_err(io::Error::other),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "its sender fell silent")),
+        };
+        Some((chunk, body))
+    })
+}
+
+async fn undelete(State(volumes): State<Volumes>, UrlPath(id): UrlPath<String>) -> Response {
+    let (folders, folder) = (volumes.folders, id.clone());
+    let moved = spawn_blocking(move || folders.undelete(&folder)).await;
+    volumes.changed.notify_one();
+    match moved.map_err(io::Error::other).flatten() {
+        Ok(()) => Json(json!({ "folder": id })).into_response(),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => missing(&id),
+        Err(error) => refusal(StatusCode::CONFLICT, &format!("{id} stays in the trash: {error}")),
     }
 }
 
 fn missing(id: &str) -> Response {
-    (StatusCode::NOT_FOUND, format!("this node has no volume {id}")).into_response()
+    refusal(StatusCode::NOT_FOUND, &format!("this node has no volume {id}"))
+}
+
+/// An error as a `Status`, whose message clients show.
+fn refusal(code: StatusCode, message: &str) -> Response {
+    let status = json!({
+        "apiVersion": "v1", "kind": "Status", "status": "Failure",
+        "code": code.as_u16(), "message": message,
+    });
+    (code, Json(status)).into_response()
 }
 
 /// Packs all files below a folder; links stay links.
@@ -122,8 +207,6 @@ impl<R: io::Read> io::Read for ZeroTail<R> {
 
 #[cfg(test)]
 mod tests {
-    use model::VolumeFolder;
-
     use super::*;
 
     fn folder(id: &str) -> VolumeFolder {
@@ -146,11 +229,16 @@ mod tests {
         pack(&folders.path("one").unwrap(), &mut packed).unwrap();
 
         let half = &packed[..packed.len() - END_BYTES];
-        let refused = folders.replace("two", |into| unpack(half, into)).unwrap_err();
+        let replace = |archive: &[u8]| {
+            let restore = folders.begin_restore(&folder("two"))?;
+            restore.fill(|into| unpack(archive, into))?;
+            restore.commit(clock::now())
+        };
+        let refused = replace(half).unwrap_err();
         assert_eq!(refused.to_string(), "it has no end: it broke off");
         assert_eq!(fs::read_to_string(path("two", "old")).unwrap(), "old");
 
-        folders.replace("two", |into| unpack(&packed[..], into)).unwrap();
+        replace(&packed).unwrap();
         assert_eq!(fs::read_to_string(path("two", "link")).unwrap(), "new");
         assert!(!path("two", "old").exists());
         assert_eq!(folders.list().unwrap().len(), 2);

@@ -1,30 +1,44 @@
 //! The folders with the data of claims, which outlive pods, agents and clusters.
 //!
 //! `<root>/<id>` holds the data; `<root>/<id>.json` names the claim, so that a new cluster finds
-//! the data again. To remove a folder, the agent first moves it into `<root>/removed`, which is
-//! quick; the files are deleted later, after an interruption when the agent starts again.
+//! the data again. A deleted folder moves into `<root>/trash`, a restore is prepared in
+//! `<root>/restoring`. To erase a folder, the agent first moves it into `<root>/removed`, which is
+//! quick; the files are deleted later. A label is on the disk before its folder and goes after it,
+//! so a label without a folder means nothing.
 //!
 //! Where the file system has project quotas, each folder has a project of its own, which the kernel
 //! holds to the size of the claim.
 
+mod restore;
+mod trash;
+
 use std::{
     collections::BTreeSet,
     fs, io,
-    os::unix::fs::{MetadataExt, PermissionsExt, lchown},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, lchown},
     path::{Path, PathBuf},
 };
 
-use model::{VolumeFolder, fnv1a};
+use model::{Timestamp, VolumeFolder, fnv1a};
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 
+pub use self::restore::Restore;
 use super::{
-    disk::{component, directory, names, replace},
+    disk::{component, directory, names},
     size_limit::{QuotaMount, is_limited},
 };
 
+/// The name of the folder with the data of claims, in the agent's folder.
+pub(super) const VOLUMES: &str = "volumes";
 /// The folder for removed data.
 const REMOVED: &str = "removed";
+/// The folder for deleted data that can still be undeleted.
+const TRASH: &str = "trash";
+/// The folder for the new data of restores while they are written.
+const RESTORING: &str = "restoring";
+/// The folder for the new data of restores when they are complete.
+const RESTORED: &str = "restored";
 /// The group may read, write and enter the folder, and owns its new files.
 const OF_GROUP: u32 = 0o2070;
 /// The version of the label format.
@@ -47,6 +61,40 @@ struct Label {
     /// The project of the folder and its limit, when the file system has quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     limit: Option<Limit>,
+    /// When the folder was moved to the trash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deleted_at: Option<Timestamp>,
+    /// The commits that deleted the claim, as `<base>..<tip>`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deleted_by: Option<String>,
+}
+
+impl Label {
+    fn of(folder: &VolumeFolder) -> Self {
+        let (namespace, claim) = (folder.namespace.clone(), folder.claim.clone());
+        Self { version: VERSION, namespace, claim, limit: None, deleted_at: None, deleted_by: None }
+    }
+
+    fn folder(&self, id: &str) -> VolumeFolder {
+        let (namespace, claim) = (self.namespace.clone(), self.claim.clone());
+        VolumeFolder { namespace, claim, id: id.to_owned() }
+    }
+
+    fn read(path: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(path)?)?)
+    }
+
+    /// Replaces the file in one step, and returns when it is on the disk.
+    fn write(&self, path: &Path) -> io::Result<()> {
+        let directory = path.parent().unwrap_or(path);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let temporary = directory.join(format!(".{name}..tmp"));
+        let mut options = fs::OpenOptions::new();
+        let file = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+        io::Write::write_all(&mut &file, &serde_json::to_vec(self)?)?;
+        file.sync_all()?;
+        rename(&temporary, path)
+    }
 }
 
 /// The limit of a folder.
@@ -75,9 +123,23 @@ impl ClaimFolders {
         Self { root: root.into() }
     }
 
-    /// The path of the folder with this id.
+    /// The directory that holds the folders.
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// The path of the folder with this id. The directories of the agent itself are refused: a
+    /// PersistentVolume must not mount the trash.
     pub fn path(&self, id: &str) -> io::Result<PathBuf> {
+        if [REMOVED, TRASH, RESTORING, RESTORED].contains(&id) {
+            return Err(io::Error::other(format!("{id:?} cannot name a volume")));
+        }
         Ok(self.root.join(component(id)?))
+    }
+
+    /// The folder with this id and its claim.
+    pub fn folder(&self, id: &str) -> io::Result<VolumeFolder> {
+        Ok(self.read_label(id)?.folder(id))
     }
 
     fn label(&self, id: &str) -> io::Result<PathBuf> {
@@ -92,32 +154,72 @@ impl ClaimFolders {
             return Ok(());
         }
         directory(&self.root, 0o711)?;
-        let VolumeFolder { id, namespace, claim } = folder.clone();
-        self.write_label(&id, &Label { version: VERSION, namespace, claim, limit: None })?;
+        self.write_label(&folder.id, &Label::of(folder))?;
         if !path.is_dir() {
             directory(&path, 0o777)?;
         }
-        fs::File::open(&self.root)?.sync_all()
+        sync(&self.root)
+    }
+
+    /// Makes a folder ready for a pod. A missing folder is created only for a volume that has had
+    /// no data yet.
+    pub fn prepare(&self, folder: &VolumeFolder, must_exist: bool) -> io::Result<PathBuf> {
+        if must_exist || self.is_restoring(&folder.id) || self.trash().path(&folder.id)?.is_dir() {
+            self.mountable(folder)?;
+        }
+        self.make(folder)?;
+        self.path(&folder.id)
+    }
+
+    /// The path of a folder that exists and is not being restored.
+    pub fn mountable(&self, folder: &VolumeFolder) -> io::Result<PathBuf> {
+        let (path, claim) = (self.path(&folder.id)?, &folder.claim);
+        if self.is_restoring(&folder.id) {
+            let text = format!("`mainstay volume restore` is replacing the data of claim {claim}");
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
+        }
+        if !path.is_dir() {
+            let text = format!(
+                "the data of claim {claim} are missing from {}: mount their disk, restore a backup \
+                 with `mainstay volume restore`, or delete the claim to start empty",
+                path.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::NotFound, text));
+        }
+        Ok(path)
     }
 
     /// All folders with a label, sorted by claim.
     pub fn list(&self) -> io::Result<Vec<VolumeFolder>> {
-        let mut all = vec![];
-        for name in names(&self.root)? {
-            let Some(id) = name.strip_suffix(".json") else { continue };
-            let Label { namespace, claim, .. } = self.read_label(id)?;
-            all.push(VolumeFolder { namespace, claim, id: id.to_owned() });
-        }
+        let mut all: Vec<_> = self.labels()?.iter().map(|(id, label)| label.folder(id)).collect();
         all.sort();
         Ok(all)
     }
 
+    /// The labels of the folders that exist, by id. A damaged label hides only its own folder.
+    fn labels(&self) -> io::Result<Vec<(String, Label)>> {
+        let mut all = vec![];
+        for name in names(&self.root)? {
+            let Some(id) = name.strip_suffix(".json") else { continue };
+            // In this order: a restore moves the folder away only while it is marked.
+            if !self.path(id)?.is_dir() && !self.is_swapping(id) && !self.path(id)?.is_dir() {
+                continue;
+            }
+            match self.read_label(id) {
+                Ok(label) => all.push((id.to_owned(), label)),
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => tracing::warn!(event = "label of a volume unreadable", id, %error),
+            }
+        }
+        Ok(all)
+    }
+
     fn read_label(&self, id: &str) -> io::Result<Label> {
-        Ok(serde_json::from_slice(&fs::read(self.label(id)?)?)?)
+        Label::read(&self.label(id)?)
     }
 
     fn write_label(&self, id: &str, label: &Label) -> io::Result<()> {
-        replace(&self.label(id)?, &serde_json::to_vec(label)?, 0o600)
+        label.write(&self.label(id)?)
     }
 
     /// The reason why the sizes of claims are not held here; `None` where they are.
@@ -148,10 +250,8 @@ impl ClaimFolders {
 
     /// A number that no other folder has: two folders with one number would share their limit.
     fn free_project(&self, id: &str) -> io::Result<u32> {
-        let mut taken = BTreeSet::new();
-        for folder in self.list()? {
-            taken.extend(self.read_label(&folder.id)?.limit.map(|limit| limit.project));
-        }
+        let labels = self.labels()?.into_iter().chain(self.trash().labels()?);
+        let taken: BTreeSet<u32> = labels.filter_map(|(_, one)| Some(one.limit?.project)).collect();
         let first = (fnv1a(id.as_bytes()) % u64::from(PROJECT_MIN)) as u32;
         let numbers = (0..PROJECT_MIN).map(|n| PROJECT_MIN + first.wrapping_add(n) % PROJECT_MIN);
         let free = numbers.into_iter().find(|number| !taken.contains(number));
@@ -173,55 +273,57 @@ impl ClaimFolders {
         self.list()?.into_iter().map(space).collect()
     }
 
-    /// Removes a folder from the list; the next [`sweep`](Self::sweep) deletes its data.
+    /// Removes a folder without the trash; the next [`sweep`](Self::sweep) deletes its data.
     pub fn remove(&self, id: &str) -> io::Result<()> {
-        let (path, label) = (self.path(id)?, self.label(id)?);
-        if let Ok(Label { limit: Some(limit), .. }) = self.read_label(id) {
-            QuotaMount::of(&self.root).map_or(Ok(()), |mount| mount.limit(limit.project, 0))?;
-        }
-        if path.is_dir() {
-            let removed = self.root.join(REMOVED);
-            directory(&removed, 0o700)?;
-            fs::rename(path, removed.join(id))?;
-        }
-        match fs::remove_file(label) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
+        self.remove_from(self, id)
+    }
+
+    /// Removes a folder of `place`, which is this directory or its trash.
+    fn remove_from(&self, place: &Self, id: &str) -> io::Result<()> {
+        let label = place.read_label(id);
+        self.discard(&place.path(id)?)?;
+        absent_is_fine(fs::remove_file(place.label(id)?))?;
+        match (label.map(|label| label.limit), QuotaMount::of(&self.root)) {
+            (Ok(Some(limit)), Ok(mount)) => mount.limit(limit.project, 0),
             _ => Ok(()),
         }
     }
 
-    /// Replaces a folder by a new one that `fill` fills. When that fails, the old folder stays. The
-    /// new folder has the limit of the old one, but a project of its own: both are there for a
-    /// while.
-    pub fn replace(&self, id: &str, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-        let (path, removed) = (self.path(id)?, self.root.join(REMOVED));
-        let (fresh, old) = (removed.join(format!("{id}-new")), removed.join(format!("{id}-old")));
-        let meta = fs::metadata(&path)?;
+    /// Moves a directory, if it exists, to where [`sweep`](Self::sweep) deletes it.
+    fn discard(&self, path: &Path) -> io::Result<()> {
+        let Some(meta) = path.metadata().ok() else { return Ok(()) };
+        let removed = self.root.join(REMOVED);
         directory(&removed, 0o700)?;
-        for left in [&fresh, &old].into_iter().filter(|left| left.exists()) {
-            fs::remove_dir_all(left)?;
-        }
-        fs::create_dir(&fresh)?;
-        let mut label = self.read_label(id)?;
-        if let (Some(limit), Ok(mount)) = (&mut label.limit, QuotaMount::of(&self.root)) {
-            limit.project = self.free_project(id)?;
-            mount.assign(&fresh, limit.project)?;
-            mount.limit(limit.project, limit.bytes)?;
-        }
-        fill(&fresh)?;
-        lchown(&fresh, Some(meta.uid()), Some(meta.gid()))?;
-        fs::set_permissions(&fresh, meta.permissions())?;
-        fs::rename(&path, &old)?;
-        fs::rename(&fresh, &path)?;
-        self.write_label(id, &label)
+        // No other directory has this inode, also none that waits for the sweep.
+        absent_is_fine(fs::rename(path, removed.join(meta.ino().to_string())))
     }
 
     /// Deletes the data of removed folders; for many files this takes long.
     pub fn sweep(&self) -> io::Result<()> {
-        match fs::remove_dir_all(self.root.join(REMOVED)) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-            _ => Ok(()),
-        }
+        let removed = self.root.join(REMOVED);
+        let delete = |name: &String| absent_is_fine(fs::remove_dir_all(removed.join(name)));
+        // One folder that cannot be deleted does not keep the others.
+        let results: Vec<io::Result<()>> = names(&removed)?.iter().map(delete).collect();
+        results.into_iter().collect()
+    }
+}
+
+/// Returns when the entries of a directory are on the disk.
+fn sync(directory: &Path) -> io::Result<()> {
+    fs::File::open(directory)?.sync_all()
+}
+
+/// Renames a file or directory, and returns when that is on the disk.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    let parents: BTreeSet<&Path> = [to, from].into_iter().filter_map(Path::parent).collect();
+    parents.into_iter().try_for_each(sync)
+}
+
+fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 
@@ -265,7 +367,7 @@ mod tests {
 
     use super::*;
 
-    fn folder(claim: &str, id: &str) -> VolumeFolder {
+    pub(super) fn folder(claim: &str, id: &str) -> VolumeFolder {
         VolumeFolder { namespace: "shop".into(), claim: claim.into(), id: id.into() }
     }
 
@@ -286,8 +388,34 @@ mod tests {
         again.remove("u1").unwrap();
         assert_eq!(again.list().unwrap(), [logs]);
         again.sweep().unwrap();
-        let left: Vec<_> = fs::read_dir(dir.path().join("volumes")).unwrap().collect();
-        assert_eq!(left.len(), 2, "{left:?}");
+        let mut left = names(&again.root).unwrap();
+        left.sort();
+        assert_eq!(left, [REMOVED, "u2", "u2.json"]);
+        assert_eq!(names(&again.root.join(REMOVED)).unwrap(), Vec::<String>::new());
+    }
+
+    /// Must not happen: a database initialises itself in an empty folder after its disk was lost.
+    #[test]
+    fn a_folder_that_had_data_is_never_created_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (folders, data) = (ClaimFolders::new(dir.path()), folder("data", "u1"));
+        let path = folders.prepare(&data, false).unwrap();
+        assert_eq!(folders.prepare(&data, true).unwrap(), path);
+        fs::remove_dir(&path).unwrap();
+        let error = folders.prepare(&data, true).unwrap_err().to_string();
+        assert!(error.starts_with("the data of claim data are missing from"), "{error}");
+        assert!(!path.exists());
+        assert_eq!(folders.list().unwrap(), [], "the node does not report a label alone");
+    }
+
+    #[test]
+    fn a_damaged_label_hides_no_other_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let folders = ClaimFolders::new(dir.path());
+        folders.make(&folder("data", "u1")).unwrap();
+        folders.make(&folder("logs", "u2")).unwrap();
+        fs::write(folders.label("u1").unwrap(), "").unwrap();
+        assert_eq!(folders.list().unwrap(), [folder("logs", "u2")]);
     }
 
     /// Needs root, the tools and a kernel with quotas; other machines skip the test.
@@ -339,7 +467,9 @@ mod tests {
         folders.limit("u1", 12 * MIB).unwrap();
         assert!(fits(9) && !fits(11));
         // What replaces the data has the same limit, and its own space.
-        folders.replace("u1", |into| fs::write(into.join("new"), vec![1; 5 << 20])).unwrap();
+        let restore = folders.begin_restore(&folder("data", "u1")).unwrap();
+        restore.fill(|into| fs::write(into.join("new"), vec![1; 5 << 20])).unwrap();
+        restore.commit(Timestamp(1)).unwrap();
         let space = folders.spaces().unwrap().remove(0);
         assert_eq!(space.size_bytes, 12 * MIB);
         assert!(space.free_bytes > 6 * MIB, "{space:?}");

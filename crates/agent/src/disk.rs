@@ -16,6 +16,7 @@ use std::{
 
 use nix::{
     errno::Errno,
+    fcntl::OFlag,
     mount::{MntFlags, MsFlags, mount, umount2},
 };
 use node::{
@@ -119,10 +120,9 @@ impl Disk {
             Source::Host { path, kind } => host(Path::new(path), *kind),
             // The engine mounts images and NFS folders itself.
             Source::Image { .. } | Source::Nfs { .. } => Ok(()),
-            Source::Folder { folder, keeps_group, size_bytes } => {
-                self.claims.make(folder)?;
+            Source::Folder { folder, keeps_group, size_bytes, must_exist } => {
+                let at = self.claims.prepare(folder, *must_exist)?;
                 self.claims.limit(&folder.id, *size_bytes)?;
-                let at = self.claims.path(&folder.id)?;
                 volume.group.map_or(Ok(()), |group| give_to_group(&at, group, *keeps_group))
             }
             Source::Empty { memory, size_max } => {
@@ -150,7 +150,7 @@ impl Disk {
         };
         let base = match &volume.source {
             Ok(Source::Host { path, .. }) => PathBuf::from(path),
-            Ok(Source::Folder { folder, .. }) => self.claims.path(&folder.id)?,
+            Ok(Source::Folder { folder, .. }) => self.claims.mountable(folder)?,
             Ok(source) => below(self.base(source))?,
             Err(_) => {
                 let kept = [below(&self.memory)?, below(&self.root)?];
@@ -419,15 +419,20 @@ fn host(path: &Path, kind: HostKind) -> io::Result<()> {
     }
 }
 
-/// The part of a volume at `sub`, created as a directory when absent. A symlink that leads out of
-/// the volume is refused.
+/// The part of a volume at `sub`, created as a directory with the mode of the volume when absent. A
+/// symlink that leads out of the volume is refused.
 fn sub_path(base: &Path, sub: &str) -> io::Result<PathBuf> {
     let base = fs::canonicalize(base)?;
     let mut path = base.clone();
     for part in sub.split('/') {
         let next = path.join(part);
         if fs::symlink_metadata(&next).is_err() {
-            fs::DirBuilder::new().mode(0o750).create(&next)?;
+            fs::create_dir(&next)?;
+            // A running container may put a symlink in the directory's place.
+            let flags = OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY;
+            let created =
+                fs::OpenOptions::new().read(true).custom_flags(flags.bits()).open(&next)?;
+            created.set_permissions(fs::metadata(&base)?.permissions())?;
         }
         path = fs::canonicalize(&next)?;
         if !path.starts_with(&base) {
@@ -577,6 +582,17 @@ mod tests {
         symlink("/etc", at.join("out")).unwrap();
         let refused = disk.mount_source(&want, &mount("out/passwd")).unwrap_err();
         assert_eq!(refused.to_string(), "subPath \"out/passwd\" leads out of its volume");
+    }
+
+    /// Must not happen: a user who may write to a volume cannot write to its `subPath`.
+    #[test]
+    fn a_new_sub_path_has_the_mode_of_its_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        directory(dir.path(), 0o2777).unwrap();
+        let deep = sub_path(dir.path(), "pages/images").unwrap();
+        for path in [deep.parent().unwrap(), &deep] {
+            assert_eq!(fs::metadata(path).unwrap().mode() & 0o7777, 0o2777);
+        }
     }
 
     #[test]

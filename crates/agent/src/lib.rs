@@ -25,6 +25,7 @@ pub mod facts;
 mod failpoint;
 mod grpc;
 pub mod image;
+mod inventory;
 pub mod iptables;
 pub mod network;
 pub mod nftables;
@@ -69,7 +70,7 @@ use k8s_openapi::api::{
     networking::v1::NetworkPolicy,
 };
 use model::{
-    Cidr, Key, NodeName, Object, Objects, Revision, SIZES_CONDITION, Timestamp, VolumeFolder,
+    Cidr, Key, NodeName, Object, Objects, Revision, SIZES_CONDITION, Timestamp,
     session::{Hello, ObservedEvent, ObservedPod, STATIC_PODS, ToAgent, ToServer, Welcome},
 };
 use node::{
@@ -86,11 +87,11 @@ use node::{
     rules::{self, HostPort, LocalPod},
     services::is_of_service,
     shutdown::{self, PriorityGroup},
-    static_pod, volumes,
+    static_pod,
 };
 use tokio::{
     net::TcpListener,
-    sync::{mpsc, watch},
+    sync::{Notify, mpsc, watch},
     task::JoinSet,
     time::{Instant, sleep_until},
 };
@@ -99,11 +100,12 @@ use trust::{ALPN_AGENT, ALPN_HTTP, KeyFiles};
 
 use self::{
     cache::Cache,
-    claim_folders::ClaimFolders,
+    claim_folders::{ClaimFolders, VOLUMES},
     command::Netns,
     disk::Disk,
     docker::Machine,
     driver::{Observation, PodsHandle},
+    inventory::Inventory,
     network::Network,
     proxy::Proxy,
     reach::Reach,
@@ -136,9 +138,6 @@ const KILL_TIME: Duration = Duration::from_secs(5);
 
 /// The time for sending the last reports of ended pods to a server.
 const LAST_REPORTS: Duration = Duration::from_secs(1);
-
-/// The name of the folder with the data of claims, in the agent's folder.
-const VOLUMES: &str = "volumes";
 
 /// The agent's options.
 #[derive(Clone, Debug)]
@@ -193,6 +192,12 @@ impl Options {
     /// The folders with the data of claims.
     pub fn claims(&self) -> ClaimFolders {
         ClaimFolders::new(self.dir.join(VOLUMES))
+    }
+
+    /// The number of folders with data of claims, those in the trash included.
+    pub fn claim_count(&self) -> std::io::Result<usize> {
+        let claims = self.claims();
+        Ok(claims.list()?.len() + claims.list_trash(self.upkeep.trash)?.len())
     }
 }
 
@@ -328,15 +333,16 @@ impl Agent {
             claims: options.claims(),
         };
         let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
+        let volumes = Inventory::open(options.claims(), rules.trash);
         let upkeep = Upkeep::new(rules, dir, pods.clone());
-        let conditions = upkeep.conditions();
+        let (conditions, volumes_changed) = (upkeep.conditions(), upkeep.volumes_changed());
         upkeep.start(&mut tasks, stop.clone());
         let router = serve::router(
             pods.clone(),
             &vitals,
             readers,
             pages(&vitals),
-            archive::router(options.claims()),
+            archive::router(options.claims(), pods.clone(), volumes_changed.clone()),
         );
         tasks.spawn(serve::run(listener, serve_tls, router, stop.clone()));
         let own_pods = pods.clone();
@@ -369,9 +375,8 @@ impl Agent {
             latest: BTreeMap::new(),
             pod_rules: Default::default(),
             images: Vec::new(),
-            volumes: Vec::new(),
-            why_unlimited: options.claims().why_unlimited(),
-            sizes: BTreeMap::new(),
+            volumes,
+            volumes_changed,
             started: facts::started(),
             open: false,
             programmed: None,
@@ -564,11 +569,9 @@ struct Main {
     pod_rules: PodRules,
     images: Vec<k8s_openapi::api::core::v1::ContainerImage>,
     /// The folders with the data of claims on the node.
-    volumes: Vec<VolumeFolder>,
-    /// The reason why the sizes of claims are not held; `None` where they are.
-    why_unlimited: Option<String>,
-    /// The sizes to which the folders were limited last, by id.
-    sizes: BTreeMap<String, u64>,
+    volumes: Inventory,
+    /// Notified when other tasks may have changed these folders.
+    volumes_changed: Arc<Notify>,
     started: k8s_openapi::jiff::Timestamp,
     open: bool,
     /// The generation that the proxy has programmed; sent again whenever a session opens, so that
@@ -597,8 +600,6 @@ impl Main {
             servers_tell.send_replace(self.options.servers_with(welcome));
         }
         self.look_at_images().await;
-        self.look_at_volumes();
-        self.sweep_volumes();
         let servers = servers_tell.subscribe();
         let (reports, to_send) = mpsc::channel(REPORTS_MAX);
         let (news_tell, mut news) = mpsc::channel(REPORTS_MAX);
@@ -654,6 +655,9 @@ impl Main {
                 }
                 Ok(()) = self.leaving.changed() => self.report_node(&reports),
                 Ok(()) = self.conditions.changed() => self.report_node(&reports),
+                () = self.volumes_changed.notified() => if self.volumes.read() {
+                    self.report_node(&reports);
+                },
                 () = sleep_until(files_at), if self.options.static_pods.is_some() => {
                     files_at = Instant::now() + FILES_EVERY;
                     // Before the first desired state from a server, this would remove all other
@@ -748,10 +752,13 @@ impl Main {
                     match self.known.take(desired) {
                         Ok(true) => {
                             self.note_change(&before);
+                            // Before the pods, which may need a folder from the trash.
+                            if self.volumes.follow(&self.known.objects).await {
+                                self.report_node(reports);
+                            }
                             self.act().await;
                             self.report_static_pods(reports);
-                            self.remove_volumes(reports);
-                            self.limit_volumes();
+                            self.volumes.limit(&self.known.objects);
                             // Earlier reports about survivors concerned pods that the new cluster
                             // did not know, so all are sent again.
                             self.behind |= was_elsewhere;
@@ -966,7 +973,7 @@ impl Main {
             Observation::Pod(pod) => {
                 // The volumes are reported first: when servers get the report of a pod, they
                 // already know its volumes on the node.
-                if self.look_at_volumes() {
+                if self.volumes.read_held() {
                     self.report_node(reports);
                 }
                 self.latest.insert(pod.uid.clone(), pod.clone());
@@ -1081,7 +1088,8 @@ impl Main {
     }
 
     fn status(&mut self) -> Box<NodeStatus> {
-        let mut status = self.facts.status(self.images.clone(), &self.volumes, self.started);
+        let mut status =
+            self.facts.status(self.images.clone(), self.volumes.report(), self.started);
         status.addresses.get_or_insert_default().extend(self.keyring.map(|keys| keys.address()));
         let (holding, now) = (self.conditions.borrow().clone(), clock::now());
         let conditions = status.conditions.get_or_insert_default();
@@ -1104,7 +1112,7 @@ impl Main {
             let (port_states, since) = &self.port_states;
             conditions.push(own_condition(INGRESS_CONDITION, port_states.words(), *since));
         }
-        let sizes = sizes_condition(self.why_unlimited.as_deref(), self.started);
+        let sizes = sizes_condition(self.volumes.why_unlimited(), self.started);
         conditions.push(sizes);
         Box::new(status)
     }
@@ -1136,71 +1144,6 @@ impl Main {
                 false
             }
         }
-    }
-
-    /// Reads the list of the folders with the data of claims; returns whether it changed.
-    fn look_at_volumes(&mut self) -> bool {
-        match self.options.claims().list() {
-            Ok(volumes) if volumes != self.volumes => {
-                self.volumes = volumes;
-                true
-            }
-            Ok(_) => false,
-            Err(error) => {
-                tracing::warn!(event = "volumes not listed", %error);
-                false
-            }
-        }
-    }
-
-    /// Removes the folders of deleted volumes, and reports the folders that are left.
-    fn remove_volumes(&mut self, reports: &mpsc::Sender<ToServer>) {
-        let mut removed = false;
-        for folder in volumes::to_remove(&self.known.objects, &self.volumes) {
-            match self.options.claims().remove(&folder.id) {
-                Ok(()) => {
-                    tracing::info!(event = "volume removed", volume = %folder);
-                    removed = true;
-                }
-                Err(error) => {
-                    tracing::warn!(event = "volume not removed", volume = %folder, %error);
-                }
-            }
-        }
-        if removed {
-            self.look_at_volumes();
-            self.report_node(reports);
-            self.sweep_volumes();
-        }
-    }
-
-    /// Holds the folders to the sizes of their claims, which may have grown. Runs in the
-    /// background: the first limit of a folder takes as long as it has files.
-    fn limit_volumes(&mut self) {
-        let sizes = volumes::sizes(&self.known.objects, &self.volumes);
-        if self.why_unlimited.is_some() || sizes == self.sizes {
-            return;
-        }
-        self.sizes.clone_from(&sizes);
-        let folders = self.options.claims();
-        tokio::task::spawn_blocking(move || {
-            for (id, bytes) in sizes {
-                if let Err(error) = folders.limit(&id, bytes) {
-                    tracing::warn!(event = "volume not limited", volume = id, bytes, %error);
-                }
-            }
-        });
-    }
-
-    /// Deletes the data of removed volumes in the background, because there may be millions of
-    /// files.
-    fn sweep_volumes(&self) {
-        let folders = self.options.claims();
-        tokio::task::spawn_blocking(move || {
-            if let Err(error) = folders.sweep() {
-                tracing::warn!(event = "data of removed volumes not deleted", %error);
-            }
-        });
     }
 
     fn hello(&mut self) -> Hello {
@@ -1359,7 +1302,7 @@ pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
         problems.push(format!("files of pods: {error}"));
     }
     problems.extend(remove_folder(&options.memory));
-    let has_data = options.claims().list().is_ok_and(|volumes| !volumes.is_empty());
+    let has_data = !options.claim_count().is_ok_and(|count| count == 0);
     match data == ClaimData::Keep && has_data {
         true => problems.extend(remove_all_but(&options.dir, VOLUMES)),
         false => problems.extend(remove_folder(&options.dir)),

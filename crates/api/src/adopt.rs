@@ -10,8 +10,8 @@ use axum::{
     extract::{Extension, Query, State},
     routing::post,
 };
-use k8s_openapi::api::core::v1::{Namespace, Pod, Secret, Service};
-use model::{Key, Object, Seal};
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, Pod, Secret, Service};
+use model::{Key, LOCAL_DRIVER, Object, Seal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{MAIN_SOURCE, View};
@@ -125,6 +125,12 @@ fn obstacle(view: &View, object: &Object) -> Option<String> {
     if origin.is_some() {
         return None;
     }
+    let csi = object.view::<PersistentVolume>().and_then(|one| one.spec.as_ref()?.csi.as_ref());
+    if csi.is_some_and(|csi| csi.driver == LOCAL_DRIVER) {
+        let text = "the cluster made it for a claim, and a new cluster finds its data by the \
+                    claim's name: adopt the claim, and set a reclaim policy in a StorageClass";
+        return Some(text.to_owned());
+    }
     let was_in_git = object.annotation("mainstay.io/commit").is_some();
     if object.meta().managed_fields.as_ref().is_none_or(Vec::is_empty) && !was_in_git {
         return Some("nobody wrote it: the cluster made it by itself, and keeps it".to_owned());
@@ -135,6 +141,7 @@ fn obstacle(view: &View, object: &Object) -> Option<String> {
 /// The manifest of an object: without the fields that the cluster fills in.
 pub fn adoptable(object: &Object) -> Value {
     let mut value = kinds::as_manifest(object.value());
+    kinds::drop_binding(&mut value, object);
     if object.key().is::<Namespace>() {
         // The finalizer belongs to the cluster.
         if let Some(map) = value.as_object_mut() {

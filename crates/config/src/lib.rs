@@ -527,6 +527,8 @@ pub struct AgentConfig {
     pub eviction: EvictionConfig,
     /// When images leave the node's disk.
     pub images: ImagesConfig,
+    /// How long the node keeps the data of deleted claims.
+    pub volumes: VolumesConfig,
     /// In which order pods end, and how long they may take, when systemd shuts the machine down.
     /// Empty: they stop with Docker, and start again with the machine.
     pub shutdown: Vec<ShutdownGroup>,
@@ -636,6 +638,21 @@ impl Default for ImagesConfig {
     }
 }
 
+/// How long a node keeps the data of deleted claims.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct VolumesConfig {
+    /// How long deleted data stay in the trash; the oldest are erased earlier when the disk is
+    /// nearly full.
+    pub trash_seconds: u32,
+}
+
+impl Default for VolumesConfig {
+    fn default() -> Self {
+        Self { trash_seconds: model::TRASH_SECONDS }
+    }
+}
+
 /// How the pods of a node reach other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -716,6 +733,7 @@ impl Default for AgentConfig {
             static_pods: None,
             eviction: EvictionConfig::default(),
             images: ImagesConfig::default(),
+            volumes: VolumesConfig::default(),
             shutdown: Vec::new(),
         }
     }

@@ -22,10 +22,16 @@ const VOLUMES_ACTED_ON: [&str; 11] = [
 ];
 /// Fields of an Ingress' spec: backends that are not Services.
 const INGRESS: [&str; 2] = ["defaultBackend.resource", "rules[].http.paths[].backend.resource"];
+/// Fields of a claim's spec: the source of its first data.
+const CLAIM: [&str; 2] = ["dataSourceRef", "dataSource"];
 
 /// The fields that have no effect, by the part of the object. `[]` stands for every item of a list.
-pub fn inert_fields() -> [(&'static str, &'static [&'static str]); 2] {
-    [("the spec of a pod, also in templates", &POD), ("the spec of an Ingress", &INGRESS)]
+pub fn inert_fields() -> [(&'static str, &'static [&'static str]); 3] {
+    [
+        ("the spec of a pod, also in templates", &POD),
+        ("the spec of an Ingress", &INGRESS),
+        ("the spec of a claim, also in templates (the claim stays `Pending`)", &CLAIM),
+    ]
 }
 
 /// The sources of volumes that are mounted into pods.
@@ -39,7 +45,14 @@ pub(super) fn warn(info: &KindInfo, value: &Value, check: &mut Check) {
         let text = format!("{}: its controller is not there yet: {TEXT}", info.kind);
         check.warn("kind", text);
     }
+    if info.kind == "StatefulSet" {
+        let templates = value["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
+        for (i, template) in templates.enumerate() {
+            claim(&template["spec"], &format!("spec.volumeClaimTemplates[{i}].spec"), check);
+        }
+    }
     match info.kind.as_str() {
+        "PersistentVolumeClaim" => claim(&value["spec"], "spec", check),
         "Pod" => pod(&value["spec"], "spec", check),
         "Deployment"
         | "ReplicaSet"
@@ -70,10 +83,29 @@ fn pod(spec: &Value, at: &str, check: &mut Check) {
         check.warn(format!("{at}.{field}"), format!("{NO_DRIVERS}: {TEXT}"));
     }
     for (i, volume) in spec["volumes"].as_array().into_iter().flatten().enumerate() {
+        let template = &volume["ephemeral"]["volumeClaimTemplate"]["spec"];
+        if template.is_object() {
+            claim(
+                template,
+                &format!("{at}.volumes[{i}].ephemeral.volumeClaimTemplate.spec"),
+                check,
+            );
+        }
         let other = volume.as_object().into_iter().flatten().map(|(key, _)| key);
         for source in other.filter(|k| !VOLUMES_ACTED_ON.contains(&k.as_str())) {
             check.warn(format!("{at}.volumes[{i}].{source}"), format!("{NO_DRIVERS}: {TEXT}"));
         }
+    }
+}
+
+/// Warns of a claim that asks for data from a snapshot, another claim or a volume populator.
+fn claim(spec: &Value, at: &str, check: &mut Check) {
+    let source = CLAIM.into_iter().find(|field| spec[*field].is_object());
+    if let Some(field) = source {
+        let text = "mainstay fills no volume from a data source: a new claim stays Pending until a \
+                    PersistentVolume is reserved for it; remove dataSource and dataSourceRef to \
+                    start empty";
+        check.warn(format!("{at}.{field}"), text);
     }
 }
 

@@ -14,6 +14,7 @@ mod all;
 mod amount;
 mod api_access;
 mod api_service;
+mod binding;
 mod certificate;
 mod component_status;
 mod config_map;
@@ -115,6 +116,9 @@ pub use api_access::{
     MIRROR, MIRRORS_NAMESPACE, PARTS, give_api_access, is_part_pod, renamed_pod, unplace,
 };
 pub use api_service::{group_priority, group_versions};
+pub use binding::{
+    BIND_COMPLETED, BOUND_BY_CONTROLLER, changes_only_binding, drop_binding, drop_claim_uid,
+};
 pub use container::of_ephemeral;
 pub use cron_job::is_run_of;
 pub use custom::{CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup};
@@ -141,7 +145,7 @@ pub use own::{
     API_VERSION, Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState,
     CommitStatus, CommitTimings, Freeze, FreezeSpec, GROUP, GitReference, GitSource,
     GitSourceJudged, GitSourceSpec, GitSourceStatus, NoticeKind, OnFailure, PathDeadline,
-    PruneSpec, RevertState, VerifyMode, VerifySpec,
+    PruneSpec, RestoredVolume, RevertState, VerifyMode, VerifySpec,
 };
 pub use pod::{only_by_own_path, qos_class, refused_at};
 pub use pod_defaults::is_same_template;

@@ -6,9 +6,11 @@
 //! write and all other metadata belong to the live object: commits neither hold nor remove them
 //! (docs/writes.md).
 
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolume, Secret};
 use model::Object;
 use serde_json::{Map, Value, json};
+
+use super::binding::{self, BIND_COMPLETED, BOUND_BY_CONTROLLER};
 
 /// The metadata fields of a manifest.
 const MANIFEST_FIELDS: [&str; 4] = ["name", "namespace", "labels", "annotations"];
@@ -21,8 +23,11 @@ pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
 /// Annotations that programs write; an entry also covers all annotations that begin with it.
-const NOTES: [&str; 4] = [
+const NOTES: [&str; 7] = [
     LAST_APPLIED,
+    BIND_COMPLETED,
+    BOUND_BY_CONTROLLER,
+    "local.mainstay.io/",
     "deployment.kubernetes.io/",
     "deprecated.daemonset.template.generation",
     "control-plane.alpha.kubernetes.io/",
@@ -71,6 +76,7 @@ pub(super) fn is_origin(annotation: &str) -> bool {
 
 /// The manifest of an object: without its status and without the fields that programs keep in it.
 pub fn as_manifest(mut value: Value) -> Value {
+    binding::drop_claim_uid(&mut value);
     if let Some(object) = value.as_object_mut() {
         object.remove("status");
         // kubectl sends an empty spec for a Namespace without one.
@@ -96,6 +102,9 @@ pub fn as_manifest(mut value: Value) -> Value {
 pub fn with_notes(live: &Object, before: Option<&Object>, after: &Object) -> Value {
     let (mut value, after) = (live.value(), after.value());
     let before = before.map(Object::value).unwrap_or_default();
+    if live.key().is::<PersistentVolume>() {
+        binding::follow_release(&mut value, &before, &after);
+    }
     let fields = |of: &Value| of["metadata"].as_object().cloned().unwrap_or_default();
     let (was, now) = (fields(&before), fields(&after));
     let kept = |field: &&String| !is_in_manifest(field) && !is_clusters(field);

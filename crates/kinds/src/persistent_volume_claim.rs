@@ -164,7 +164,7 @@ fn validate_sources(at: &str, spec: &PersistentVolumeClaimSpec, check: &mut Chec
     }
 }
 
-fn requested(spec: &PersistentVolumeClaimSpec) -> Option<&Text> {
+pub(super) fn requested(spec: &PersistentVolumeClaimSpec) -> Option<&Text> {
     spec.resources.as_ref()?.requests.as_ref()?.get(STORAGE)
 }
 
@@ -197,6 +197,11 @@ fn changeable(
     // The binding sets the volume; a default class may be set after the creation of the claim.
     if before.volume_name.as_deref().is_none_or(str::is_empty) {
         same.volume_name.clone_from(&before.volume_name);
+        // A claim that waits for its data source may give it up and start empty.
+        if after.data_source.is_none() && after.data_source_ref.is_none() {
+            same.data_source.clone_from(&before.data_source);
+            same.data_source_ref.clone_from(&before.data_source_ref);
+        }
     }
     if before.storage_class_name.is_none() {
         same.storage_class_name = None;

@@ -10,6 +10,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::util::intstr::IntOrString::Int,
 };
+use model::Quantity;
 
 use super::{Kind, amount, deployment, field::Check, names, persistent_volume_claim, pod_defaults};
 
@@ -79,9 +80,45 @@ impl Kind for StatefulSet {
         check.immutable("spec.serviceName", &before.service_name, &after.service_name);
         let policy = "spec.podManagementPolicy";
         check.immutable(policy, &before.pod_management_policy, &after.pod_management_policy);
-        let claims = (&before.volume_claim_templates, &after.volume_claim_templates);
-        check.immutable("spec.volumeClaimTemplates", claims.0, claims.1);
+        validate_claim_updates(before, after, check);
     }
+}
+
+/// Of a claim's template only the size may change, and it may only grow.
+fn validate_claim_updates(before: &StatefulSetSpec, after: &StatefulSetSpec, check: &mut Check) {
+    let field = "spec.volumeClaimTemplates";
+    let (old, new) = (&before.volume_claim_templates, &after.volume_claim_templates);
+    if without_sizes(old.clone()) != without_sizes(new.clone()) {
+        let text = "field is immutable, except for a larger spec.resources.requests.storage; for \
+                    another change delete the StatefulSet and create it again, which keeps its \
+                    claims unless persistentVolumeClaimRetentionPolicy.whenDeleted is Delete";
+        return check.forbidden(field, text);
+    }
+    let size = |claim: &PersistentVolumeClaim| {
+        claim.spec.as_ref().and_then(persistent_volume_claim::requested).cloned()
+    };
+    for (i, (old, new)) in old.iter().flatten().zip(new.iter().flatten()).enumerate() {
+        if let (Some(old), Some(new)) = (size(old), size(new))
+            && Quantity::of(&new) < Quantity::of(&old)
+        {
+            let text = format!(
+                "a claim cannot shrink: keep {}, or copy the data into the claims of a new \
+                 StatefulSet with `mainstay volume backup` and `mainstay volume restore`",
+                old.0
+            );
+            check.invalid(format!("{field}[{i}].spec.resources.requests.storage"), &new.0, text);
+        }
+    }
+}
+
+fn without_sizes(templates: Option<Vec<PersistentVolumeClaim>>) -> Vec<PersistentVolumeClaim> {
+    let mut templates = templates.unwrap_or_default();
+    for spec in templates.iter_mut().filter_map(|template| template.spec.as_mut()) {
+        if let Some(requests) = spec.resources.as_mut().and_then(|all| all.requests.as_mut()) {
+            requests.remove("storage");
+        }
+    }
+    templates
 }
 
 fn claim(claim: &mut PersistentVolumeClaim) {

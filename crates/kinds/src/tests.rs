@@ -786,3 +786,59 @@ fn policies_that_cannot_work_are_refused() {
     let warnings: Vec<String> = admitted.warnings.iter().map(ToString::to_string).collect();
     assert_eq!(warnings, ["spec.auditAnnotations: accepted but not acted on yet"]);
 }
+
+fn set_with_template(spec: Value) -> crate::Admitted {
+    let value = serde_json::json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet",
+        "metadata": { "name": "db", "namespace": "shop" },
+        "spec": {
+            "selector": { "matchLabels": { "a": "b" } },
+            "template": {
+                "metadata": { "labels": { "a": "b" } },
+                "spec": { "containers": [{ "name": "c", "image": "c" }] },
+            },
+            "volumeClaimTemplates": [{ "metadata": { "name": "data" }, "spec": spec }],
+        },
+    });
+    admit(value, Strictness::Strict).unwrap()
+}
+
+fn claim_spec(mode: &str, size: &str) -> Value {
+    serde_json::json!({ "accessModes": [mode], "resources": { "requests": { "storage": size } } })
+}
+
+#[test]
+fn the_template_of_a_claim_may_only_grow() {
+    let set = |mode: &str, size: &str| set_with_template(claim_spec(mode, size)).object;
+    let live = create(&set("ReadWriteOnce", "2Gi"));
+    assert!(update(&live, &set("ReadWriteOnce", "3Gi")).is_ok());
+    let smaller = update(&live, &set("ReadWriteOnce", "1Gi")).unwrap_err().remove(0);
+    assert_eq!(smaller.field, "spec.volumeClaimTemplates[0].spec.resources.requests.storage");
+    assert!(smaller.detail.contains("cannot shrink: keep 2Gi"), "{smaller}");
+    let other = update(&live, &set("ReadWriteMany", "3Gi")).unwrap_err().remove(0);
+    assert_eq!(other.field, "spec.volumeClaimTemplates");
+    assert!(other.detail.contains("field is immutable, except for a larger"), "{other}");
+}
+
+#[test]
+fn a_data_source_is_warned_of_and_may_be_given_up_until_the_claim_is_bound() {
+    let plain = claim_spec("ReadWriteOnce", "1Gi");
+    let mut cloned = plain.clone();
+    cloned["dataSource"] = serde_json::json!({ "kind": "PersistentVolumeClaim", "name": "old" });
+    let claim = |spec: &Value| {
+        let value = serde_json::json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": { "name": "data", "namespace": "shop" }, "spec": spec,
+        });
+        admit(value, Strictness::Strict).unwrap()
+    };
+    let fields = |admitted: crate::Admitted| -> Vec<String> {
+        admitted.warnings.into_iter().map(|warning| warning.field).collect()
+    };
+    assert_eq!(fields(claim(&plain)), Vec::<String>::new());
+    assert_eq!(fields(claim(&cloned)), ["spec.dataSourceRef"]);
+    let in_template = fields(set_with_template(cloned.clone()));
+    assert_eq!(in_template, ["spec.volumeClaimTemplates[0].spec.dataSource"]);
+    assert!(update(&create(&claim(&cloned).object), &claim(&plain).object).is_ok());
+    assert!(update(&create(&claim(&plain).object), &claim(&cloned).object).is_err());
+}

@@ -92,4 +92,7 @@ pub use selector::{Labels, Selector, SelectorError};
 pub use signature::{Signature, SignedCommit};
 pub use time::Timestamp;
 pub use toleration::{leaves_at, tolerates};
-pub use volume::{LOCAL_DRIVER, SIZES_CONDITION, VolumeFolder, VolumeFolderError};
+pub use volume::{
+    CommitRange, LOCAL_DRIVER, SIZES_CONDITION, TRASH_SECONDS, TrashedFolder, VOLUME_DELETED_BY,
+    VOLUME_EPHEMERAL, VOLUME_NODE, VolumeFolder, VolumeFolderError,
+};

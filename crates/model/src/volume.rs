@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use super::Key;
+use super::{CommitId, Key, Timestamp};
 
 /// The name of the provisioner in StorageClasses, and of the driver in PersistentVolumes, for
 /// volumes that are folders on nodes.
@@ -10,6 +10,20 @@ pub const LOCAL_DRIVER: &str = "local.mainstay.io";
 /// The condition of a Node that says whether the file system with the volumes holds each claim to
 /// its size.
 pub const SIZES_CONDITION: &str = "VolumeSizesHeld";
+/// The annotation of a PersistentVolume whose folder has been created: the name of its node. Such a
+/// folder is never created again, because it would be empty.
+pub const VOLUME_NODE: &str = "local.mainstay.io/node";
+/// The annotation of a PersistentVolume whose claim a push has deleted: a [`CommitRange`].
+pub const VOLUME_DELETED_BY: &str = "local.mainstay.io/deleted-by";
+/// The annotation of a PersistentVolume that was made for one pod; its data skip the trash.
+pub const VOLUME_EPHEMERAL: &str = "local.mainstay.io/ephemeral";
+
+/// How long deleted data stay in the trash of a node by default: a mistake that is made before a
+/// few days off can be undone afterwards.
+pub const TRASH_SECONDS: u32 = 7 * 24 * 60 * 60;
+
+/// The first part of the name of a folder in the trash.
+const TRASH: &str = "trash.local.mainstay.io";
 
 /// The folder of a volume on a node.
 ///
@@ -62,9 +76,83 @@ impl FromStr for VolumeFolder {
     }
 }
 
+/// The commits that a source admitted in one step. `Display` writes `<base>..<tip>`, as Git does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommitRange {
+    /// The commit that ran before; it is not a part of the range.
+    pub base: CommitId,
+    /// The commit that was admitted.
+    pub tip: CommitId,
+}
+
+impl CommitRange {
+    /// Parses `<base>..<tip>` with full ids.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (base, tip) = text.split_once("..")?;
+        Some(Self { base: CommitId::parse(base)?, tip: CommitId::parse(tip)? })
+    }
+}
+
+impl fmt::Display for CommitRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}..{}", self.base.as_str(), self.tip.as_str())
+    }
+}
+
+/// A folder in the trash of a node.
+///
+/// Nodes list these in `status.volumesInUse` too, under names that do not parse as a
+/// [`VolumeFolder`], so that a server which knows no trash ignores them. `Display` writes
+/// `trash.local.mainstay.io/<namespace>/<claim>/<id>/<deleted>/<expires>[/<base>..<tip>]`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TrashedFolder {
+    /// The time at which the folder was moved to the trash, by the node's clock.
+    pub deleted_at: Timestamp,
+    /// The time at which the node erases the folder, unless it needs the space earlier.
+    pub expires_at: Timestamp,
+    /// The folder.
+    pub folder: VolumeFolder,
+    /// The commits that deleted the claim; `None` when it was deleted without a commit.
+    pub deleted_by: Option<CommitRange>,
+}
+
+impl TrashedFolder {
+    /// Parses a name of `status.volumesInUse`; `None` when it names something else.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.strip_prefix(TRASH)?.strip_prefix('/')?.split('/');
+        let mut next = || parts.next().filter(|part| !part.is_empty()).map(str::to_owned);
+        Some(Self {
+            folder: VolumeFolder { namespace: next()?, claim: next()?, id: next()? },
+            deleted_at: Timestamp(next()?.parse().ok()?),
+            expires_at: Timestamp(next()?.parse().ok()?),
+            deleted_by: next().and_then(|range| CommitRange::parse(&range)),
+        })
+    }
+}
+
+impl fmt::Display for TrashedFolder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let VolumeFolder { namespace, claim, id } = &self.folder;
+        write!(f, "{TRASH}/{namespace}/{claim}/{id}/{}/{}", self.deleted_at.0, self.expires_at.0)?;
+        self.deleted_by.iter().try_for_each(|range| write!(f, "/{range}"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Must not happen: a server takes a folder in the trash for the live data of a claim.
+    #[test]
+    fn a_trashed_folder_is_read_as_it_is_written_and_never_as_a_live_one() {
+        let plain = "trash.local.mainstay.io/shop/data/7f3c/1000/2000".to_owned();
+        let by_commit = format!("{plain}/{}..{}", "a".repeat(40), "b".repeat(40));
+        for text in [&plain, &by_commit] {
+            assert_eq!(&TrashedFolder::parse(text).unwrap().to_string(), text);
+            assert!(text.parse::<VolumeFolder>().is_err());
+        }
+        assert_eq!(TrashedFolder::parse("local.mainstay.io/shop/data/7f3c"), None);
+    }
 
     #[test]
     fn a_folder_is_read_as_it_is_written() {

@@ -48,6 +48,7 @@ pub mod streams;
 pub mod survey;
 #[cfg(test)]
 mod tests;
+pub mod trash;
 mod trust_bundle;
 pub mod volumes;
 

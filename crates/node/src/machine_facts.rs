@@ -9,7 +9,6 @@ use k8s_openapi::{
     },
     apimachinery::pkg::api::resource::Quantity,
 };
-use model::VolumeFolder;
 
 use super::NodeFacts;
 
@@ -36,7 +35,7 @@ impl MachineFacts {
     pub fn status(
         &self,
         images: Vec<ContainerImage>,
-        volumes: &[VolumeFolder],
+        volumes: Vec<String>,
         since: k8s_openapi::jiff::Timestamp,
     ) -> NodeStatus {
         let capacity = BTreeMap::from([
@@ -70,8 +69,7 @@ impl MachineFacts {
             }),
             node_info: Some(self.info.clone()),
             images: Some(images),
-            volumes_in_use: Some(volumes.iter().map(ToString::to_string).collect())
-                .filter(|all: &Vec<String>| !all.is_empty()),
+            volumes_in_use: Some(volumes).filter(|all| !all.is_empty()),
             ..NodeStatus::default()
         }
     }

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, Container, DownwardAPIVolumeFile, KeyToPath, NFSVolumeSource, PersistentVolume,
     PodCertificateProjection, PodSpec, Secret, ServiceAccountTokenProjection, Volume,
 };
-use model::{Key, LOCAL_DRIVER, Object, Objects, Quantity, VolumeFolder};
+use model::{Key, LOCAL_DRIVER, Objects, Quantity, VOLUME_NODE, VolumeFolder};
 use sha2::{Digest, Sha256};
 
 use super::{credentials::CredentialNeed, env::Scope, pull_policy::PullPolicy, trust_bundle};
@@ -50,6 +50,9 @@ pub enum Source {
         /// The size of the claim. It is not a part of the volume's hash: the folder of a running
         /// pod grows in place ([`sizes`]).
         size_bytes: u64,
+        /// Whether the folder was created before: when it is missing, its data are missing, and an
+        /// empty folder must not take its place.
+        must_exist: bool,
     },
     /// A folder that a file server shares.
     Nfs {
@@ -315,27 +318,6 @@ fn source(volume: &Volume, spec: &PodSpec, scope: Scope<'_>) -> Result<Source, S
     Err("this kind of volume is not supported".to_owned())
 }
 
-/// The finalizer that a volume has as long as a claim has the volume.
-const CLAIMED: &str = "kubernetes.io/pv-protection";
-
-/// The folders among `held` whose data are to be deleted: the volume is being deleted, no claim has
-/// it, and its policy is `Delete`. A volume that is deleted while a claim has it keeps its data.
-pub fn to_remove(objects: &Objects, held: &[VolumeFolder]) -> Vec<VolumeFolder> {
-    let is_claimed =
-        |o: &Object| o.meta().finalizers.iter().flatten().any(|finalizer| finalizer == CLAIMED);
-    let leaving = objects.of_kind::<PersistentVolume>(None);
-    let leaving = leaving.filter(|o| o.is_terminating() && !is_claimed(o));
-    let specs = leaving.filter_map(|o| o.view::<PersistentVolume>()?.spec.as_ref());
-    let deleted =
-        specs.filter(|spec| spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete"));
-    let ids: Vec<&str> = deleted
-        .filter_map(|spec| spec.csi.as_ref())
-        .filter(|csi| csi.driver == LOCAL_DRIVER)
-        .map(|csi| csi.volume_handle.as_str())
-        .collect();
-    held.iter().filter(|folder| ids.contains(&folder.id.as_str())).cloned().collect()
-}
-
 /// The sizes of the folders among `held`, by their ids, as their volumes say them now.
 pub fn sizes(objects: &Objects, held: &[VolumeFolder]) -> BTreeMap<String, u64> {
     let volumes = objects.of_kind::<PersistentVolume>(None).filter(|o| !o.is_terminating());
@@ -368,7 +350,9 @@ fn of_claim(claim: &Key, volume: &PersistentVolume, pod: &PodSpec) -> Result<Sou
         let (namespace, name) = (claim.namespace.to_string(), claim.name.to_string());
         let folder = VolumeFolder { namespace, claim: name, id: csi.volume_handle };
         let (keeps_group, size_bytes) = (policy == Some("OnRootMismatch"), size_bytes(volume));
-        return Ok(Source::Folder { folder, keeps_group, size_bytes });
+        let annotations = volume.metadata.annotations.as_ref();
+        let must_exist = annotations.is_some_and(|all| all.contains_key(VOLUME_NODE));
+        return Ok(Source::Folder { folder, keeps_group, size_bytes, must_exist });
     }
     if let Some(local) = spec.local {
         return host_path(&local.path, "Directory");
@@ -507,6 +491,7 @@ fn host_path(path: &str, kind: &str) -> Result<Source, String> {
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
+    use model::Object;
     use model::{NodeName, Timestamp};
     use serde_json::{Value, json};
 
@@ -699,33 +684,6 @@ mod tests {
 
             "#]],
         );
-    }
-
-    /// `kubectl delete pv` must not delete the data of a claim that pods use.
-    #[test]
-    fn data_go_only_when_no_claim_has_them() {
-        let held =
-            [VolumeFolder { namespace: "shop".into(), claim: "data".into(), id: "u1".into() }];
-        let removed = |deleted: bool, finalizers: Value, policy: &str| {
-            let mut volume = json!({
-                "apiVersion": "v1", "kind": "PersistentVolume",
-                "metadata": {"name": "pvc-u1", "finalizers": finalizers},
-                "spec": {
-                    "persistentVolumeReclaimPolicy": policy,
-                    "csi": {"driver": LOCAL_DRIVER, "volumeHandle": "u1"},
-                },
-            });
-            if deleted {
-                volume["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-            }
-            let object = Object::from_value(&volume).unwrap();
-            !to_remove(&Objects::from_iter([object]), &held).is_empty()
-        };
-        let free = || json!(["local.mainstay.io/folder"]);
-        assert!(removed(true, free(), "Delete"));
-        assert!(!removed(true, json!([CLAIMED, "local.mainstay.io/folder"]), "Delete"));
-        assert!(!removed(true, free(), "Retain"));
-        assert!(!removed(false, free(), "Delete"));
     }
 
     #[test]

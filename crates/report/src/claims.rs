@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
-use model::{Key, LOCAL_DRIVER, VolumeFolder};
+use model::{Key, LOCAL_DRIVER, TrashedFolder, VOLUME_NODE, VolumeFolder};
 use serde::{Deserialize, Serialize};
 use state::View;
 
@@ -16,7 +16,7 @@ pub struct ClaimLine {
     /// The name of the claim.
     pub claim: String,
     /// `Bound`, `Pending` or `Lost`; or `Left`: data without a claim, which a new claim of this
-    /// name gets back.
+    /// name gets back; or `Deleted`: data in the trash of their node.
     pub phase: String,
     /// The size of the claim's volume, or the requested size while there is no volume.
     #[serde(skip_serializing_if = "String::is_empty", default)]
@@ -37,9 +37,26 @@ pub struct ClaimLine {
     /// The pods that use the claim and have a node.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub pods: Vec<String>,
+    /// When the data were moved to the trash, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub deleted_at: Option<i64>,
+    /// When the data in the trash are erased at the latest, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub expires_at: Option<i64>,
+    /// The full id of the commit with which the claim was deleted.
+    #[serde(skip_serializing_if = "String::is_empty", default)]
+    pub deleted_by: String,
 }
 
-/// All claims, ordered by namespace and name, then the data that belongs to no claim.
+impl ClaimLine {
+    /// Whether the line is about data in the trash.
+    pub fn is_deleted(&self) -> bool {
+        self.deleted_at.is_some()
+    }
+}
+
+/// All claims, ordered by namespace and name, then the data that belongs to no claim, then the
+/// trash, newest first.
 pub fn claims(view: &View) -> Vec<ClaimLine> {
     let mut folders: BTreeMap<String, (String, VolumeFolder)> = BTreeMap::new();
     for (object, node) in view.list::<Node>(None) {
@@ -56,7 +73,8 @@ pub fn claims(view: &View) -> Vec<ClaimLine> {
         let csi = volume.and_then(|volume| volume.spec.as_ref()?.csi.as_ref());
         if let Some(csi) = csi.filter(|csi| csi.driver == LOCAL_DRIVER) {
             let held = folders.remove(&csi.volume_handle);
-            line.node = held.map(|(node, _)| node).unwrap_or_default();
+            let last = volume.and_then(|one| one.metadata.annotations.as_ref()?.get(VOLUME_NODE));
+            line.node = held.map(|(node, _)| node).or(last.cloned()).unwrap_or_default();
             line.folder.clone_from(&csi.volume_handle);
         }
         line.pods = users.get(object.key()).cloned().unwrap_or_default();
@@ -70,6 +88,32 @@ pub fn claims(view: &View) -> Vec<ClaimLine> {
         folder: folder.id,
         ..ClaimLine::default()
     }));
+    lines.extend(trash(view));
+    lines
+}
+
+fn trash(view: &View) -> Vec<ClaimLine> {
+    let mut lines = Vec::new();
+    for (object, node) in view.list::<Node>(None) {
+        let names = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
+        lines.extend(names.filter_map(|name| TrashedFolder::parse(name)).map(|trashed| {
+            ClaimLine {
+                namespace: trashed.folder.namespace,
+                claim: trashed.folder.claim,
+                phase: "Deleted".to_owned(),
+                node: object.key().name.to_string(),
+                folder: trashed.folder.id,
+                deleted_at: Some(trashed.deleted_at.0),
+                expires_at: Some(trashed.expires_at.0),
+                deleted_by: trashed
+                    .deleted_by
+                    .map(|by| by.tip.as_str().to_owned())
+                    .unwrap_or_default(),
+                ..ClaimLine::default()
+            }
+        }));
+    }
+    lines.sort_by_key(|line| std::cmp::Reverse(line.deleted_at));
     lines
 }
 

@@ -6,6 +6,7 @@
 //! that would spread the load more evenly. `plan::cluster` calls; nothing here writes, evicts, or
 //! reads a clock. The same View and pod give the same node.
 
+pub mod claim_data;
 mod cluster;
 mod demand;
 mod filter;

@@ -19,7 +19,7 @@ use k8s_openapi::{
 use model::{Key, LOCAL_DRIVER, NodeName, Object, Quantity, Selector, VolumeFolder};
 use state::View;
 
-use super::{filter, node::NodeState};
+use super::{claim_data, filter, node::NodeState};
 
 /// The annotation of the default class, for claims without a class.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
@@ -146,7 +146,9 @@ fn fits(
 ) -> bool {
     let (Some(asks), Some(has)) = (&claim.spec, &volume.spec) else { return false };
     let named = asks.volume_name.as_deref().is_none_or(|name| name == &*object.key().name);
-    let large = requested(claim).map(Quantity::of).unwrap_or_default() <= capacity(volume);
+    // A folder grows with its claim.
+    let grows = has.claim_ref.is_some() && claim_data::folder_id(volume).is_some();
+    let large = grows || requested(claim).map(Quantity::of).unwrap_or_default() <= capacity(volume);
     let mode = |mode: &Option<String>| mode.clone().unwrap_or_else(|| "Filesystem".to_owned());
     if !named || !large || mode(&asks.volume_mode) != mode(&has.volume_mode) {
         return false;
@@ -160,6 +162,7 @@ fn fits(
             .is_ok_and(|s| s.matches(object.meta().labels.as_ref()))
     });
     selected
+        && claim_data::data_source(claim).is_none()
         && asks.access_modes.iter().flatten().all(|mode| modes.contains(mode))
         && has.storage_class_name.as_deref().unwrap_or_default()
             == ClaimClass::of(view, claim).name()
@@ -334,6 +337,10 @@ impl ClaimUse {
                 "persistentvolumeclaim {claim:?} bound to non-existent persistentvolume {name:?}"
             ));
         };
+        let object = self.view.object(&Key::of::<PersistentVolume>("", name));
+        if let Some(why) = object.and_then(|object| claim_data::missing(&self.view, object)) {
+            return Err(format!("persistentvolumeclaim {claim:?} is lost: {why}"));
+        }
         let why = "node(s) didn't match PersistentVolume's node affinity".to_owned();
         Ok(affinity(volume)
             .map(|only| VolumeNeed { any_of: vec![only.clone()], why })
@@ -348,6 +355,9 @@ impl ClaimUse {
         users: &[NodeName],
     ) -> Result<Vec<VolumeNeed>, String> {
         const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
+        if let Some(volume) = claim_data::restored(&self.view, key) {
+            return Err(format!("persistentvolumeclaim {:?} waits for volume {volume}", key.name));
+        }
         let class = ClaimClass::of(&self.view, claim);
         if let ClaimClass::Missing(name) = class {
             return Err(match name {
@@ -360,6 +370,9 @@ impl ClaimUse {
             return Err(UNBOUND.to_owned());
         }
         let ready = volumes_for(&self.view, key, claim);
+        if let Some((reserved, _)) = ready.first().filter(|(_, one)| is_kept_for(one, key, claim)) {
+            return self.needs_of_volume(&key.name, &reserved.key().name);
+        }
         if ready.iter().any(|(_, volume)| affinity(volume).is_none()) {
             return Ok(Vec::new());
         }
@@ -374,6 +387,12 @@ impl ClaimUse {
         if !left.is_empty() {
             let why = format!("node(s) didn't have the data of claim {}", key.name);
             needs.push(VolumeNeed { any_of: left, why });
+        } else if let Some(why) = claim_data::unprovisionable(claim) {
+            if any_of.is_empty() {
+                return Err(format!("persistentvolumeclaim {:?} gets no volume: {why}", key.name));
+            }
+            let why = "node(s) didn't find available persistent volumes to bind".to_owned();
+            needs.push(VolumeNeed { any_of, why });
         } else if let Some(allowed) = topology(found) {
             any_of.push(allowed);
             let why = "node(s) didn't match the topologies of the StorageClass".to_owned();

@@ -1,6 +1,6 @@
 //! Files that are encrypted as the program `age` does it: whole, whatever is in them.
 
-use std::io::{Read, Write};
+use std::io::{self, BufRead, Read, Write};
 
 use age_format::{DecryptError, Decryptor, Encryptor, Identity, Recipient, x25519};
 
@@ -16,6 +16,17 @@ pub fn is_encrypted(bytes: &[u8]) -> bool {
 
 /// Encrypts a file for its recipients (`age1…`).
 pub fn encrypt(bytes: &[u8], recipients: &[String]) -> Result<Vec<u8>, Fault> {
+    let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 1024 + 1024);
+    encrypt_stream(bytes, &mut sealed, recipients)?;
+    Ok(sealed)
+}
+
+/// Encrypts a file of any size for its recipients, piece by piece.
+pub fn encrypt_stream(
+    mut from: impl Read,
+    to: impl Write,
+    recipients: &[String],
+) -> Result<(), Fault> {
     let parse = |text: &String| {
         let bad = |_| Fault::Recipient(format!("{text:?} is not an age recipient (age1…)"));
         text.parse::<x25519::Recipient>().map_err(bad)
@@ -23,31 +34,38 @@ pub fn encrypt(bytes: &[u8], recipients: &[String]) -> Result<Vec<u8>, Fault> {
     let parsed: Vec<x25519::Recipient> = recipients.iter().map(parse).collect::<Result<_, _>>()?;
     let all = parsed.iter().map(|recipient| recipient as &dyn Recipient);
     let encryptor = Encryptor::with_recipients(all).map_err(|e| Fault::Recipient(e.to_string()))?;
-    let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 1024 + 1024);
-    let written = encryptor.wrap_output(&mut sealed).and_then(|mut writer| {
-        writer.write_all(bytes)?;
+    let written = encryptor.wrap_output(to).and_then(|mut writer| {
+        io::copy(&mut from, &mut writer)?;
         writer.finish().map(drop)
     });
-    written.map_err(|e| Fault::File(e.to_string()))?;
-    Ok(sealed)
+    written.map_err(|e| Fault::File(e.to_string()))
 }
 
 impl Keyring {
     /// Decrypts a file that was encrypted for one of these keys.
     pub fn decrypt(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let damaged = |why: String| format!("the file is damaged: {why}");
-        let decryptor = Decryptor::new_buffered(bytes).map_err(|e| damaged(e.to_string()))?;
-        let identities = self.identities().iter().map(|identity| identity as &dyn Identity);
-        let mut reader = decryptor.decrypt(identities).map_err(|error| match error {
-            DecryptError::NoMatchingKeys => {
-                format!("it is sealed for somebody else than {}", self.recipients().join(", "))
-            }
-            error => damaged(error.to_string()),
-        })?;
+        let mut reader = self.decrypt_stream(bytes).map_err(|e| e.to_string())?;
         let mut plain = Vec::with_capacity(bytes.len());
-        reader.read_to_end(&mut plain).map_err(|e| damaged(e.to_string()))?;
+        reader.read_to_end(&mut plain).map_err(|e| damaged(e).to_string())?;
         Ok(plain)
     }
+
+    /// Decrypts a file of any size while it is read; a read fails where the file is damaged.
+    pub fn decrypt_stream<R: BufRead>(&self, from: R) -> io::Result<impl Read + use<R>> {
+        let decryptor = Decryptor::new_buffered(from).map_err(damaged)?;
+        let identities = self.identities().iter().map(|identity| identity as &dyn Identity);
+        decryptor.decrypt(identities).map_err(|error| match error {
+            DecryptError::NoMatchingKeys => {
+                let own = self.recipients().join(", ");
+                io::Error::other(format!("it is sealed for somebody else than {own}"))
+            }
+            error => damaged(error),
+        })
+    }
+}
+
+fn damaged(why: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the file is damaged: {why}"))
 }
 
 #[cfg(test)]

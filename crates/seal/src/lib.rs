@@ -21,7 +21,7 @@ mod open;
 mod tests;
 mod whole;
 
-pub use archive::{encrypt, is_encrypted};
+pub use archive::{encrypt, encrypt_stream, is_encrypted};
 pub use keyring::{Keyring, UnsealError, generate};
 pub use make::{Fault, Order, seal};
 pub use open::Plain;

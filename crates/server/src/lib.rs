@@ -31,6 +31,7 @@ mod driver;
 mod export;
 mod follow;
 mod forward;
+mod history;
 mod import;
 mod import_error;
 mod ipv6;

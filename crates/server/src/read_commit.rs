@@ -11,7 +11,7 @@ use plan::delivery::{
 };
 use state::View;
 
-use crate::{import_error::Error, rendered_commit::RenderedCommit};
+use crate::{history::MirrorHistory, import_error::Error, rendered_commit::RenderedCommit};
 
 /// The signature of a commit, which the units of a source share.
 pub(super) type SharedSignature = Arc<Mutex<Option<Signature>>>;
@@ -105,6 +105,7 @@ pub(super) fn candidate(
             parents: facts.parents.iter().map(CommitId::to_string).collect(),
             signed_by: trust.signature.map(|signature| signature.to_string()),
             bases: known.bases(),
+            restored_volumes: Vec::new(),
         },
         trailers: facts.trailers,
         seen_at,
@@ -115,5 +116,8 @@ pub(super) fn candidate(
     let suspects = known.suspects(view, name);
     let problems = [known.problems(), trust.problems].concat();
     let manifests = known.manifests();
-    Ok(intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems))
+    let mut candidate =
+        intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
+    plan::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
+    Ok(candidate)
 }

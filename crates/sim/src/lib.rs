@@ -38,6 +38,7 @@ mod servers;
 mod settle;
 mod shorten;
 mod source;
+mod storage;
 mod story;
 mod time;
 mod unit_source;

@@ -6,15 +6,16 @@ use std::{
     time::Duration,
 };
 
-use model::{Timestamp, VolumeFolder};
+use model::Timestamp;
 use node::{
     Assignment, Step,
     ipam::Addresses,
     machine::{Error, FoundImage, MachinePod, Make},
     probe::{Kind, Outcome},
     seen::{Container, Exit, Sandbox, State},
-    volumes::Source,
 };
+
+use super::storage::Storage;
 
 /// The time until a container's readiness probe succeeds.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -64,7 +65,7 @@ pub(super) struct Machine {
     /// The uids of pods with a call that ended after the agent which made it.
     pub(super) late: BTreeSet<String>,
     /// The folders with the data of claims.
-    pub(super) folders: BTreeSet<VolumeFolder>,
+    pub(super) storage: Storage,
     /// The first broken guarantee.
     pub(super) broken: Option<String>,
 }
@@ -128,10 +129,9 @@ impl Machine {
             (Step::WriteVolumes, _) => {
                 let volumes = want.volumes.iter().filter(|v| v.source.is_ok());
                 let volumes = volumes.map(|v| (v.name.clone(), v.hash())).collect();
-                self.folders.extend(want.volumes.iter().filter_map(|v| match &v.source {
-                    Ok(Source::Folder { folder, .. }) => Some(folder.clone()),
-                    _ => None,
-                }));
+                if let Err(error) = self.storage.prepare(want) {
+                    return (Err(error), None);
+                }
                 let found = self.found(want);
                 (found.directory, found.volumes) = (true, volumes);
                 Ok(())

@@ -11,7 +11,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 use model::{
-    Key, Labels, NodeName, Object, Revision, Timestamp, VolumeFolder,
+    Key, Labels, NodeName, Object, Revision, Timestamp,
     session::{Hello, ObservedPod, ToAgent, ToServer},
 };
 use node::{
@@ -19,7 +19,6 @@ use node::{
     files::PodDns,
     ipam::PodRange,
     pods::{Effect, Event, Pods, Settings},
-    volumes,
 };
 
 use super::machine::Machine;
@@ -86,7 +85,7 @@ pub(super) struct Agent {
     pub(super) watches: bool,
     started: Timestamp,
     /// The folders of claims in the last report.
-    folders: BTreeSet<VolumeFolder>,
+    folders: Vec<String>,
     /// The time of the next tick.
     pub(super) tick_at: Option<Timestamp>,
 }
@@ -165,7 +164,7 @@ impl Node {
             pause: DIAL_PAUSE.0,
             watches: false,
             started: now,
-            folders: self.machine.folders.clone(),
+            folders: self.machine.storage.report(),
             tick_at: None,
         });
         let mut wants = Wants { effects: effects.into(), ..Wants::default() };
@@ -197,15 +196,15 @@ impl Node {
 
     fn status(&self, since: Timestamp) -> Box<NodeStatus> {
         let Time(since) = since.to_time();
-        let folders: Vec<_> = self.machine.folders.iter().cloned().collect();
-        Box::new(self.facts.status(Vec::new(), &folders, since))
+        Box::new(self.facts.status(Vec::new(), self.machine.storage.report(), since))
     }
 
     /// Reports the folders of claims on the machine, if they have changed.
     fn report_folders(&mut self, wants: &mut Wants) {
         let Some(agent) = &mut self.agent else { return };
-        if agent.folders != self.machine.folders {
-            agent.folders.clone_from(&self.machine.folders);
+        let folders = self.machine.storage.report();
+        if agent.folders != folders {
+            agent.folders = folders;
             let since = agent.started;
             wants.reports.push(ToServer::Node(self.status(since)));
         }
@@ -241,6 +240,7 @@ impl Node {
                 Ok(true) => {
                     wants.save = true;
                     wants.programs = Some(agent.known.generation);
+                    self.machine.storage.follow(&agent.known.objects, now);
                     self.act(now, &mut wants);
                     // Earlier reports about survivors concerned pods that the new cluster did not
                     // know.
@@ -289,10 +289,6 @@ impl Node {
     fn act(&mut self, now: Timestamp, wants: &mut Wants) {
         self.find_range(now, wants);
         let Some(agent) = &mut self.agent else { return };
-        let held: Vec<_> = self.machine.folders.iter().cloned().collect();
-        for folder in volumes::to_remove(&agent.known.objects, &held) {
-            self.machine.folders.remove(&folder);
-        }
         let objects = agent.known.with_static_pods(&[]);
         let uids: BTreeSet<&str> = objects.of_kind::<Pod>(None).map(Object::uid).collect();
         agent.latest.retain(|uid, seen| !seen.gone || uids.contains(uid.as_str()));

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     sync::Arc,
     time::Duration,
 };
@@ -13,6 +14,7 @@ use plan::delivery::{
     failure::{RETRY_TRAILER, REVERT_TRAILER, Revert, RevertResult},
     intake::Facts,
 };
+use plan::storage::restoration::History;
 
 use super::defect::Defect;
 
@@ -107,6 +109,19 @@ pub(super) struct Repository {
     planted: Option<Defect>,
 }
 
+impl History for Repository {
+    type Error = Infallible;
+
+    fn read(&self, commit: &CommitId) -> Result<(Vec<CommitId>, String), Infallible> {
+        let read = |one: &StoredCommit| (one.parent.iter().cloned().collect(), one.message.clone());
+        Ok(self.get(commit).map(read).unwrap_or_default())
+    }
+
+    fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
+        std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref()).any(|id| id == earlier)
+    }
+}
+
 impl Repository {
     /// A remote without commits, with the fault that a test plants in it.
     pub(super) fn new(planted: Option<Defect>) -> Self {
@@ -196,6 +211,7 @@ impl Repository {
                 parents: stored.parent.iter().map(CommitId::to_string).collect(),
                 signed_by: None,
                 bases: BTreeMap::new(),
+                restored_volumes: Vec::new(),
             },
             trailers: trailers(&stored.message),
             seen_at,

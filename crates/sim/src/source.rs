@@ -270,6 +270,8 @@ impl World {
             let built = render::render_kustomization(&folder, &mut held);
             found.put(Arc::new(built), &mut BTreeSet::new());
         }
-        Some(intake::candidate(view, &spec, facts, &found, None, Vec::new()))
+        let mut candidate = intake::candidate(view, &spec, facts, &found, None, Vec::new());
+        let Ok(()) = plan::storage::restoration::note(view, &mut candidate, &self.repository);
+        Some(candidate)
     }
 }

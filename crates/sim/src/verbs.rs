@@ -206,7 +206,8 @@ impl Stage {
     pub(super) fn revert(&mut self, bad: &str, name: &str) -> VerbResult {
         let id = self.commit_id(bad)?;
         let tree = self.world.repository.reverted(&id).ok_or_else(|| format!("no {bad}"))?;
-        self.commit_tree(name, tree, &format!("Revert \"{bad}\"\n"));
+        let message = format!("Revert \"{bad}\"\n\nThis reverts commit {}.\n", id.as_str());
+        self.commit_tree(name, tree, &message);
         Ok(())
     }
 

@@ -56,6 +56,15 @@ impl Gauge {
         all
     }
 
+    /// A folder on the disk that a signal is about; `None` for memory and process ids.
+    pub(super) fn disk_of(&self, signal: Signal) -> Option<&Path> {
+        match signal {
+            Signal::PodDisk | Signal::PodFiles => Some(&self.dir),
+            Signal::ImageDisk | Signal::ImageFiles => self.images.as_deref(),
+            Signal::Memory | Signal::Processes => None,
+        }
+    }
+
     /// The disk space that a pod uses.
     pub(super) async fn storage(&self, pod: &Pod) -> PodUse {
         let uid = pod.metadata.uid.clone().unwrap_or_default();

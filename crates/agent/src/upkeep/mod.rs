@@ -3,15 +3,17 @@
 //! `node::image_sweep`.
 //!
 //! In: the node's pods and the machine's counts. Out: evictions for the driver of pods, removals of
-//! images, and the node's conditions ([`Upkeep::conditions`]). Checks never overlap: each begins
-//! [`LOOK_EVERY`] after the end of the previous check.
+//! images and of deleted volumes, and the node's conditions ([`Upkeep::conditions`]). Checks never
+//! overlap: each begins [`LOOK_EVERY`] after the end of the previous check.
 
 mod measure;
 mod pulled;
+mod trash;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
@@ -21,13 +23,19 @@ use node::{
     eviction::{self, Eviction, PodUse},
     image_sweep::{ImageRules, ImageUses},
     pressure::{Condition, EvictionRules, HARD_GRACE, Pressure, Shortage, Signal, Supply},
+    trash::Retention,
 };
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tokio::{
+    sync::{Notify, watch},
+    task::JoinSet,
+    time::sleep,
+};
 
 pub(crate) use self::measure::folder_bytes;
 pub use self::pulled::PulledImages;
-use self::{measure::Gauge, pulled::Images};
+use self::{measure::Gauge, pulled::Images, trash::Eraser};
 use super::{
+    claim_folders::{ClaimFolders, VOLUMES},
     clock,
     docker::Machine,
     driver::PodsHandle,
@@ -49,6 +57,8 @@ pub struct Rules {
     pub images: ImageRules,
     /// Whether images that the agent did not pull are removed, too.
     pub every_image: bool,
+    /// How long the data of deleted claims stay in the trash.
+    pub trash: Retention,
 }
 
 /// The conditions of the node that hold.
@@ -60,6 +70,8 @@ pub struct Upkeep {
     gauge: Gauge,
     images: Images,
     uses: ImageUses,
+    eraser: Eraser,
+    volumes_changed: Arc<Notify>,
     pods: PodsHandle<Machine>,
     pressure: Pressure,
     swept: Option<Timestamp>,
@@ -72,6 +84,8 @@ impl Upkeep {
         let machine = pods.runtime().clone();
         Self {
             images: Images::new(machine.clone(), rules.every_image),
+            eraser: Eraser::new(ClaimFolders::new(dir.join(VOLUMES)), rules.trash),
+            volumes_changed: Arc::default(),
             gauge: Gauge::new(dir, machine),
             uses: ImageUses::default(),
             pods,
@@ -85,6 +99,11 @@ impl Upkeep {
     /// The node's conditions, now and whenever they change.
     pub fn conditions(&self) -> watch::Receiver<Conditions> {
         self.conditions.subscribe()
+    }
+
+    /// Notified after each check, which may have erased folders from the trash.
+    pub fn volumes_changed(&self) -> Arc<Notify> {
+        self.volumes_changed.clone()
     }
 
     /// Runs the loop in a task of `tasks`.
@@ -108,7 +127,7 @@ impl Upkeep {
         self.swept = None;
     }
 
-    /// Checks the node once; removes images and evicts pods if necessary.
+    /// Checks the node once; removes images, empties the trash and evicts pods if necessary.
     pub async fn look(&mut self) {
         let Ok(described) = self.pods.described().await else { return };
         let pods = described.iter().filter_map(|pod| model::read(pod).ok());
@@ -118,10 +137,21 @@ impl Upkeep {
         if self.sweep(&pods, disk, shortage.as_ref()).await {
             shortage = self.measure().await.1;
         }
+        self.eraser.erase_expired();
+        while self.is_of_trash_disk(shortage.as_ref()) && self.eraser.free_space().await {
+            shortage = self.measure().await.1;
+        }
+        self.volumes_changed.notify_one();
         self.hold_to_limits(&pods).await;
         if let Some(shortage) = shortage {
             self.evict_one(&pods, &shortage).await;
         }
+    }
+
+    /// Whether a shortage is one of the disk that holds the trash.
+    fn is_of_trash_disk(&self, shortage: Option<&Shortage>) -> bool {
+        let disk = shortage.and_then(|shortage| self.gauge.disk_of(shortage.of));
+        disk.is_some_and(|disk| self.eraser.shares_disk_with(disk))
     }
 
     /// Measures the free amounts, and publishes the conditions that follow from them.

@@ -8,6 +8,7 @@ mod lists;
 mod patches;
 mod running;
 mod sockets;
+mod storage;
 mod stuck;
 mod watches;
 mod webhooks;

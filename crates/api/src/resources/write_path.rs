@@ -7,13 +7,14 @@
 //! the log takes changes outside the manifest ([`kinds::as_manifest()`]) and objects that belong to
 //! others: Pods, objects with an owner, objects that serve a program. Autoscalers change only
 //! counts that Git leaves open (docs/adr/0034-autoscalers.md). An object that Git creates and then
-//! leaves alone may be written by every user afterwards.
+//! leaves alone may be written by every user afterwards. Claims and volumes that no file holds stay
+//! in the cluster, and so does the binding of those that a file holds.
 
 use k8s_openapi::{
     Resource as _,
     api::{
         batch::v1::{CronJob, Job},
-        core::v1::{Namespace, Pod},
+        core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod},
     },
 };
 use kinds::{Apply, GitSource, KindInfo};
@@ -84,7 +85,7 @@ pub(super) fn judge(
     if let Some(why) = forged(change) {
         return refused(why);
     }
-    if is_of_life(change) {
+    if is_of_life(change) || is_cluster_storage(view, change) {
         return Ok(WritePath::Log);
     }
     let origin = view.origin(change.key);
@@ -145,6 +146,17 @@ fn is_of_life(change: &Change<'_>) -> bool {
         || change.key.is::<Pod>()
         || live.is_terminating()
         || change.wanted.is_some_and(|wanted| says(wanted) == says(live))
+}
+
+/// Whether a write changes a claim or volume that no file holds, such as those that StatefulSets and
+/// provisioners create, or only the binding of a volume. A file with a binding would keep the next
+/// cluster from finding the data.
+fn is_cluster_storage(view: &View, change: &Change<'_>) -> bool {
+    let is_storage =
+        change.key.is::<PersistentVolumeClaim>() || change.key.is::<PersistentVolume>();
+    let Some(live) = change.live.filter(|_| is_storage) else { return false };
+    view.origin(change.key).is_none()
+        || change.wanted.is_some_and(|wanted| kinds::changes_only_binding(live, wanted))
 }
 
 /// Whether an object that no file holds exists only in the cluster: it is a pod, it has an owner,

@@ -61,6 +61,19 @@ pub struct CommitSpec {
     /// when the cluster first used it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub bases: BTreeMap<String, String>,
+    /// The volumes that claims get back, because the commit reverts their deletion.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restored_volumes: Vec<RestoredVolume>,
+}
+
+/// A volume whose deletion a commit reverts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoredVolume {
+    /// The name of the PersistentVolume.
+    pub name: String,
+    /// The full id of the commit with which its claim was deleted.
+    pub deleted_by: String,
 }
 
 /// The progress of a commit.

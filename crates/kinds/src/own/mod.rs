@@ -17,7 +17,7 @@ mod git_source;
 
 pub use commit::{
     Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState, CommitStatus,
-    CommitTimings, RevertState,
+    CommitTimings, RestoredVolume, RevertState,
 };
 pub use freeze::{Freeze, FreezeSpec};
 pub use git_source::{

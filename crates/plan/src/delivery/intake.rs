@@ -103,6 +103,7 @@ pub fn candidate(
     });
     let mut wanted = wanted(manifests, (name, &commit), suspects, &scaled);
     wanted.retain(|desired| is_applied(view, desired));
+    storage::unbind(&mut wanted);
     problems.extend(storage::scaled_away(view, &wanted, &trailers));
     let touched = wanted.iter().filter(|desired| differs(view, desired));
     let deadline = deadline::of(view, source, &trailers, touched, deletes.iter());
@@ -408,6 +409,7 @@ pub fn admit(
         ..status_of(view, candidate)
     };
     let mut commands = freeze::displaced(view, &candidate.name())?;
+    commands.extend(storage::deletion::of_commit(view, candidate));
     let record = record(candidate, status)?;
     commands.extend(adopt(view, candidate, (&record, source_object.as_ref()), &changed));
     Ok(commands)

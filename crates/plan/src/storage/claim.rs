@@ -14,12 +14,17 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
+use kinds::{BIND_COMPLETED, BOUND_BY_CONTROLLER};
 use model::{
-    GroupKind, Key, LOCAL_DRIVER, Object, Quantity, SIZES_CONDITION, Timestamp, fnv1a, fnv1a_from,
+    GroupKind, Key, LOCAL_DRIVER, Object, Quantity, SIZES_CONDITION, Timestamp, VOLUME_DELETED_BY,
+    VOLUME_EPHEMERAL, VOLUME_NODE, fnv1a, fnv1a_from,
 };
-use schedule::volumes::{
-    ClaimClass, allows, claims, default_class, folders, is_kept_for, reaches, requested, volume_of,
-    volumes_for,
+use schedule::{
+    claim_data::{self, claim_of},
+    volumes::{
+        ClaimClass, allows, claims, default_class, folders, is_kept_for, reaches, requested,
+        volume_of, volumes_for,
+    },
 };
 use state::{Change, NewEvent, View};
 
@@ -29,10 +34,6 @@ use crate::{Controller, Inputs, Plan, batch::Batch, pods};
 const NAME: &str = "persistentvolume-controller";
 /// The finalizer that keeps a claim while a pod uses it.
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
-/// The annotation of a claim that has had its volume: a new volume would have other data.
-const COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// The annotation for a volume that this controller chose, not a user.
-const CHOSEN: &str = "pv.kubernetes.io/bound-by-controller";
 const YES: &str = "yes";
 /// The condition of a claim whose node does not hold it to its size.
 const SIZE_HELD: &str = "SizeHeld";
@@ -65,9 +66,13 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         found.extend(waiting(view));
         return found;
     }
-    let matters = change.key.is::<StorageClass>()
-        || change.key.is::<Node>() && node_facts(&change.old) != node_facts(&change.new);
+    let is_other_node =
+        change.key.is::<Node>() && node_facts(&change.old) != node_facts(&change.new);
+    let matters = is_other_node || change.key.is::<StorageClass>() || restores(change);
     let mut found = if matters { waiting(view) } else { BTreeSet::new() };
+    if is_other_node {
+        found.extend(lost_on(view, &change.key.name));
+    }
     let why = |o: &Option<Object>| o.as_ref().and_then(|o| why_unlimited(o.view::<Node>()?));
     if let Some(node) = change.new.as_ref().filter(|_| why(&change.old) != why(&change.new)) {
         found.extend(claims_on(view, node));
@@ -79,11 +84,22 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 fn claims_on<'a>(view: &'a View, node: &'a Object) -> impl Iterator<Item = Key> + 'a {
     let volumes = view.list::<PersistentVolume>(None).map(|(_, volume)| volume);
     let here = volumes.filter(|volume| volume::is_folder(volume) && reaches(volume, node));
-    let claims = here.filter_map(|volume| {
-        let kept = volume.spec.as_ref()?.claim_ref.as_ref()?;
-        Some(Key::of::<PersistentVolumeClaim>(kept.namespace.as_deref()?, kept.name.as_deref()?))
+    here.filter_map(claim_of).flat_map(|key| crate::still(&key, view))
+}
+
+/// The claims whose data are missing from a node.
+fn lost_on<'a>(view: &'a View, node: &'a str) -> impl Iterator<Item = Key> + 'a {
+    let lost = view.list::<PersistentVolume>(None).filter(move |(object, _)| {
+        object.annotation(VOLUME_NODE) == Some(node) && claim_data::missing(view, object).is_some()
     });
-    claims.flat_map(|key| crate::still(&key, view))
+    lost.filter_map(|(_, volume)| claim_of(volume)).flat_map(|key| crate::still(&key, view))
+}
+
+/// Whether a change is that of a commit which gives claims their volumes back.
+fn restores(change: &Change) -> bool {
+    let versions = [&change.old, &change.new].into_iter().flatten();
+    let mut commits = versions.filter_map(|object| object.view::<kinds::Commit>());
+    commits.any(|commit| !commit.spec.restored_volumes.is_empty())
 }
 
 /// The reason why a node does not hold claims to their sizes; `None` when it does, or does not say.
@@ -98,7 +114,8 @@ fn why_unlimited(node: &Node) -> Option<String> {
 fn node_facts(object: &Option<Object>) -> Option<(bool, Option<Vec<String>>)> {
     let object = object.as_ref()?;
     let node = object.view::<Node>()?;
-    Some((takes_pods(object, node), node.status.as_ref()?.volumes_in_use.clone()))
+    let folders = node.status.as_ref().and_then(|status| status.volumes_in_use.clone());
+    Some((takes_pods(object, node), folders))
 }
 
 fn takes_pods(object: &Object, node: &Node) -> bool {
@@ -226,42 +243,86 @@ pub fn fault(view: &View, object: &Object) -> Option<String> {
 }
 
 fn binding<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim) -> Binding<'a> {
-    let key = object.key();
-    let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
-    let had_one = object.annotation(COMPLETED).is_some();
-    if let Some(name) = named.filter(|name| !name.is_empty()) {
-        let kind = Key::of::<PersistentVolume>("", name);
-        let found = view.object(&kind).and_then(|o| Some((o, o.view::<PersistentVolume>()?)));
-        return match found {
-            Some((volume, typed)) => {
-                let kept = typed.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
-                match kept.is_none() || is_kept_for(typed, key, claim) {
-                    true => Binding::Volume((volume, typed)),
-                    false if had_one => {
-                        Binding::Lost("Two claims are bound to the same volume".to_owned())
-                    }
-                    false => Binding::Wait(Wait::fault(
-                        "FailedBinding",
-                        format!("volume {name:?} already bound to a different claim."),
-                    )),
-                }
-            }
-            None if had_one => Binding::Lost(
-                "Bound claim has lost its PersistentVolume. Data on the volume is lost!".to_owned(),
-            ),
-            None => {
-                let text = format!("volume {name:?} is not there");
-                Binding::Wait(Wait::fault("FailedBinding", text))
-            }
-        };
+    let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone());
+    let named = named.filter(|name| !name.is_empty());
+    let Some(name) = named.or_else(|| claim_data::restored(view, object.key())) else {
+        return unbound(view, object, claim);
+    };
+    let volume = view.object(&Key::of::<PersistentVolume>("", &name));
+    match volume.and_then(|volume| Some((volume, volume.view::<PersistentVolume>()?))) {
+        Some((volume, typed)) => with_volume(view, object, claim, volume, typed),
+        None => without_volume(view, object, claim, &name),
     }
-    unbound(view, object, claim)
+}
+
+/// The state of a claim that wants a certain volume, which exists.
+fn with_volume<'a>(
+    view: &View,
+    object: &Object,
+    claim: &PersistentVolumeClaim,
+    volume: &'a Object,
+    typed: &'a PersistentVolume,
+) -> Binding<'a> {
+    let name = &volume.key().name;
+    let is_free = typed.spec.as_ref().is_none_or(|spec| spec.claim_ref.is_none());
+    if is_free || is_kept_for(typed, object.key(), claim) {
+        return claim_data::missing(view, volume)
+            .map_or(Binding::Volume((volume, typed)), Binding::Lost);
+    }
+    // An earlier claim of this name has released the volume.
+    if claim_of(typed).as_ref() == Some(object.key()) {
+        if !volume.is_terminating() && !volume::goes_with_claim(typed) {
+            return Binding::Volume((volume, typed));
+        }
+        let message = format!("waiting for the deletion of volume {name:?} to finish");
+        return Binding::Wait(Wait { reason: "WaitForVolumeDeletion", message, is_fault: false });
+    }
+    if object.annotation(BIND_COMPLETED).is_some() {
+        return Binding::Lost("Two claims are bound to the same volume".to_owned());
+    }
+    let text = format!("volume {name:?} already bound to a different claim.");
+    Binding::Wait(Wait::fault("FailedBinding", text))
+}
+
+/// The state of a claim that wants a certain volume, which does not exist. The volume is created
+/// again when a node has its folder, or has it in the trash.
+fn without_volume<'a>(
+    view: &View,
+    object: &Object,
+    claim: &PersistentVolumeClaim,
+    name: &str,
+) -> Binding<'a> {
+    let left = folders(view, object.key()).filter_map(|(node, folder)| {
+        Some((view.object(&Key::of::<Node>("", node.as_str()))?, folder))
+    });
+    let trashed = claim_data::trash(view).map(|(node, trashed)| (node, trashed.folder));
+    let mut all = left.chain(trashed.filter(|(_, folder)| folder.is_of(object.key())));
+    if let Some((node, folder)) = all.find(|(_, folder)| volume_of(&folder.id).name == name) {
+        return Binding::New(Box::new(folder_on(view, object, claim, node, Some(folder.id))));
+    }
+    if object.annotation(BIND_COMPLETED).is_some() {
+        return Binding::Lost(format!(
+            "Bound claim has lost its PersistentVolume {name:?}, and no node has reported its data"
+        ));
+    }
+    Binding::Wait(Wait::fault("FailedBinding", format!("volume {name:?} is not there")))
 }
 
 fn unbound<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim) -> Binding<'a> {
     let key = object.key();
     let class = ClaimClass::of(view, claim);
     let volumes = volumes_for(view, key, claim);
+    if let Some(reserved) = volumes.first().filter(|(_, volume)| is_kept_for(volume, key, claim)) {
+        return Binding::Volume(*reserved);
+    }
+    let is_local = matches!(class, ClaimClass::Found(class) if class.provisioner == LOCAL_DRIVER);
+    let obstacle = claim_data::unprovisionable(claim).filter(|_| is_local);
+    if let Some(why) = &obstacle
+        && volumes.is_empty()
+        && folders(view, key).next().is_none()
+    {
+        return Binding::Wait(Wait::fault("ProvisioningFailed", why));
+    }
     // The volume must be usable on the node of the first pod that uses the claim.
     let node = users(view, key).find_map(|pod| view.object(&Key::of::<Node>("", pods::node(pod)?)));
     if class.waits_for_consumer() && node.is_none() {
@@ -304,12 +365,14 @@ fn unbound<'a>(view: &'a View, object: &'a Object, claim: &PersistentVolumeClaim
         };
         return Binding::Wait(Wait::fault("ExternalProvisioning", text));
     }
-    match node.or_else(|| any_node(view, object, found)) {
-        Some(node) => Binding::New(Box::new(folder_on(view, object, claim, found, node))),
-        None => {
-            let text = "no node that the class allows can have the volume now";
-            Binding::Wait(Wait::fault("ProvisioningFailed", text))
-        }
+    let Some(node) = node.or_else(|| any_node(view, object, found)) else {
+        let text = "no node that the class allows can have the volume now";
+        return Binding::Wait(Wait::fault("ProvisioningFailed", text));
+    };
+    let left = folders(view, key).find(|(on, _)| on.as_str() == &*node.key().name);
+    match (left.map(|(_, folder)| folder.id), obstacle) {
+        (None, Some(why)) => Binding::Wait(Wait::fault("ProvisioningFailed", why)),
+        (left, _) => Binding::New(Box::new(folder_on(view, object, claim, node, left))),
     }
 }
 
@@ -326,16 +389,20 @@ fn any_node<'a>(view: &'a View, claim: &Object, class: &StorageClass) -> Option<
     nodes.map(|(object, _)| object).filter(|o| allows(class, o)).max_by_key(|o| draw(o))
 }
 
-/// A volume on a node: the folder with the claim's data from an earlier cluster, or a new folder.
+/// A volume on a node: the folder with the id `existing`, which has the claim's data, or a new one.
 fn folder_on(
     view: &View,
     object: &Object,
     claim: &PersistentVolumeClaim,
-    class: &StorageClass,
     node: &Object,
+    existing: Option<String>,
 ) -> PersistentVolume {
-    let left = folders(view, object.key()).find(|(on, _)| on.as_str() == &*node.key().name);
-    let id = left.map_or_else(|| object.uid().to_owned(), |(_, folder)| folder.id);
+    let class = match ClaimClass::of(view, claim) {
+        ClaimClass::Found(class) => Some(class),
+        ClaimClass::None | ClaimClass::Missing(_) => None,
+    };
+    let policy = class.and_then(|class| class.reclaim_policy.clone());
+    let id = existing.clone().unwrap_or_else(|| object.uid().to_owned());
     let spec = claim.spec.clone().unwrap_or_default();
     let size = requested(claim).cloned().unwrap_or_default();
     let mut metadata = ObjectMeta {
@@ -344,6 +411,12 @@ fn folder_on(
         ..ObjectMeta::default()
     };
     annotate(&mut metadata, "pv.kubernetes.io/provisioned-by", LOCAL_DRIVER);
+    if existing.is_some() {
+        annotate(&mut metadata, VOLUME_NODE, &node.key().name);
+    }
+    if object.controller().is_some_and(|owner| owner.kind.is::<Pod>()) {
+        annotate(&mut metadata, VOLUME_EPHEMERAL, YES);
+    }
     PersistentVolume {
         metadata,
         spec: Some(PersistentVolumeSpec {
@@ -355,10 +428,10 @@ fn folder_on(
                 volume_handle: id,
                 ..CSIPersistentVolumeSource::default()
             }),
-            mount_options: class.mount_options.clone(),
+            mount_options: class.and_then(|class| class.mount_options.clone()),
             node_affinity: Some(VolumeNodeAffinity { required: Some(host(node)) }),
-            persistent_volume_reclaim_policy: class.reclaim_policy.clone(),
-            storage_class_name: class.metadata.name.clone(),
+            persistent_volume_reclaim_policy: policy.or_else(|| Some("Retain".to_owned())),
+            storage_class_name: class.and_then(|class| class.metadata.name.clone()),
             volume_mode: spec.volume_mode,
             ..PersistentVolumeSpec::default()
         }),
@@ -416,9 +489,12 @@ fn bind(
     let mut after = volume.clone();
     let spec = after.spec.get_or_insert_default();
     let uid = spec.claim_ref.as_ref().and_then(|kept| kept.uid.as_deref()).unwrap_or_default();
-    if uid.is_empty() {
+    if uid != object.uid() {
+        if let Some(annotations) = &mut after.metadata.annotations {
+            annotations.remove(VOLUME_DELETED_BY);
+        }
         if spec.claim_ref.is_none() {
-            annotate(&mut after.metadata, CHOSEN, YES);
+            annotate(&mut after.metadata, BOUND_BY_CONTROLLER, YES);
         }
         spec.claim_ref = Some(reference(object));
     }
@@ -461,9 +537,9 @@ fn complete(
     let spec = next.spec.get_or_insert_default();
     if spec.volume_name.as_deref() != Some(name) {
         spec.volume_name = Some(name.to_owned());
-        annotate(&mut next.metadata, CHOSEN, YES);
+        annotate(&mut next.metadata, BOUND_BY_CONTROLLER, YES);
     }
-    annotate(&mut next.metadata, COMPLETED, YES);
+    annotate(&mut next.metadata, BIND_COMPLETED, YES);
     let of = volume.spec.clone().unwrap_or_default();
     *status = PersistentVolumeClaimStatus {
         phase: Some("Bound".to_owned()),

@@ -5,15 +5,20 @@
 //! (`schedule::volumes` finds the nodes that can provide its volumes).
 
 pub mod claim;
+pub mod restoration;
 
 pub(super) mod class;
+pub(super) mod deletion;
 pub(super) mod ephemeral;
 pub(super) mod volume;
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::{api::apps::v1::StatefulSet, apimachinery::pkg::apis::meta::v1::ObjectMeta};
-use model::{Key, Problem};
+use k8s_openapi::{
+    api::{apps::v1::StatefulSet, core::v1::PersistentVolume},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+use model::{Key, Object, Problem, VOLUME_NODE};
 use serde_json::Value;
 use state::{DesiredObject, View};
 
@@ -66,6 +71,28 @@ pub fn takes_claims(before: &Value, after: &Value) -> bool {
     let replicas = |set: &Value| set["spec"]["replicas"].as_i64().unwrap_or(1);
     let policy = &after["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"];
     after["kind"] == "StatefulSet" && policy == "Delete" && replicas(after) < replicas(before)
+}
+
+/// Reduces a binding in the file of a volume to a reservation for the claim's name. The uid is that
+/// of a claim in the cluster that wrote the file: in any other cluster the volume would count as
+/// released, and its data would be deleted.
+pub(super) fn unbind(wanted: &mut [DesiredObject]) {
+    for desired in wanted.iter_mut().filter(|one| one.object.key().is::<PersistentVolume>()) {
+        let mut value = desired.object.value();
+        if !kinds::drop_claim_uid(&mut value) {
+            continue;
+        }
+        // The folder was in use, so it must be found, not created.
+        let node = "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0";
+        let is_folder = desired.object.view().is_some_and(volume::is_folder);
+        if let Some(node) = value.pointer(node).filter(|_| is_folder).cloned() {
+            value["metadata"]["annotations"][VOLUME_NODE] = node;
+        }
+        // This cannot fail: the kind and the name of a valid object are unchanged.
+        if let Ok(object) = Object::from_value(&value) {
+            desired.object = object;
+        }
+    }
 }
 
 /// Adds a finalizer; returns whether it was missing.

@@ -5,11 +5,14 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus,
 };
-use model::{GroupKind, Key, LOCAL_DRIVER, Object, VolumeFolder};
-use schedule::volumes::reaches;
+use model::{GroupKind, Key, Object, VOLUME_NODE};
+use schedule::{
+    claim_data::{folder_id, held, trash_of},
+    volumes::reaches,
+};
 use state::{Change, View};
 
-use super::{add_finalizer, drop_finalizer};
+use super::{add_finalizer, annotate, drop_finalizer};
 use crate::{Controller, Inputs, Plan, batch::Batch};
 
 const NAME: &str = "persistentvolume-controller";
@@ -40,8 +43,15 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         return volumes.flat_map(|key| crate::still(&key, view)).collect();
     }
     if change.key.is::<Node>() {
-        let leaving = view.list::<PersistentVolume>(None).filter(|(o, _)| o.is_terminating());
-        return leaving.map(|(object, _)| object.key().clone()).collect();
+        let node = change.new.as_ref().and_then(Object::view::<Node>);
+        let ids: BTreeSet<&str> = node.into_iter().flat_map(held).collect();
+        let is_found = |object: &Object, volume: &PersistentVolume| {
+            folder_id(volume).is_some_and(|id| ids.contains(id))
+                && object.annotation(VOLUME_NODE) != Some(&*change.key.name)
+        };
+        let volumes = view.list::<PersistentVolume>(None);
+        let due = volumes.filter(|(o, volume)| o.is_terminating() || is_found(o, volume));
+        return due.map(|(object, _)| object.key().clone()).collect();
     }
     BTreeSet::new()
 }
@@ -52,15 +62,20 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
     let status = status(view, object, volume);
     let phase = status.phase.as_deref().unwrap_or_default();
-    let is_over = phase == "Released" && is_folder(volume) && reclaims(volume);
+    let is_over = phase == "Released" && goes_with_claim(volume);
     let mut next = volume.clone();
     if !object.is_terminating() {
-        if add_finalizer(&mut next.metadata, PROTECTION) {
+        add_finalizer(&mut next.metadata, PROTECTION);
+        if let Some(node) = holder(view, volume) {
+            add_finalizer(&mut next.metadata, FOLDER);
+            annotate(&mut next.metadata, VOLUME_NODE, &node.key().name);
+        }
+        if next != *volume {
             batch.update(object, &next);
         }
     } else if phase != "Bound" {
         let mut changed = drop_finalizer(&mut next.metadata, PROTECTION);
-        if !reclaims(volume) || !is_on_node(view, volume) {
+        if !reclaims(volume) || holder(view, volume).is_none() {
             changed |= drop_finalizer(&mut next.metadata, FOLDER);
         }
         if changed {
@@ -107,12 +122,12 @@ fn status(view: &View, object: &Object, volume: &PersistentVolume) -> Persistent
 
 /// Whether the volume is a folder that agents create and remove.
 pub(crate) fn is_folder(volume: &PersistentVolume) -> bool {
-    folder(volume).is_some()
+    folder_id(volume).is_some()
 }
 
-fn folder(volume: &PersistentVolume) -> Option<&str> {
-    let csi = volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver == LOCAL_DRIVER)?;
-    Some(&csi.volume_handle)
+/// Whether the volume is deleted once its claim is gone.
+pub(super) fn goes_with_claim(volume: &PersistentVolume) -> bool {
+    is_folder(volume) && reclaims(volume)
 }
 
 /// Whether the data is deleted together with the claim.
@@ -121,14 +136,27 @@ fn reclaims(volume: &PersistentVolume) -> bool {
     spec.and_then(|s| s.persistent_volume_reclaim_policy.as_deref()) == Some("Delete")
 }
 
-/// Whether a node still has the folder. A deleted node has no folders.
-fn is_on_node(view: &View, volume: &PersistentVolume) -> bool {
-    let Some(id) = folder(volume) else { return false };
-    let holds = |node: &Node| {
-        let held = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        held.filter_map(|name| name.parse::<VolumeFolder>().ok()).any(|folder| folder.id == id)
-    };
-    view.list::<Node>(None).any(|(_, node)| holds(node))
+/// The node of a volume, if it has the folder. A deleted node has no folders.
+fn holder<'a>(view: &'a View, volume: &PersistentVolume) -> Option<&'a Object> {
+    let id = folder_id(volume)?;
+    let mut nodes = view.list::<Node>(None);
+    let found = nodes.find(|(o, node)| held(node).any(|other| other == id) && reaches(volume, o));
+    found.map(|(object, _)| object)
+}
+
+/// The volumes whose folders this node has to take out of its trash.
+pub(crate) fn to_undelete<'a>(view: &'a View, node: &Object) -> Vec<&'a Object> {
+    let trash = node.view::<Node>().into_iter().flat_map(trash_of);
+    let ids: BTreeSet<String> = trash.map(|trashed| trashed.folder.id).collect();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let volumes = view.list::<PersistentVolume>(None).filter(|(object, volume)| {
+        !object.is_terminating()
+            && folder_id(volume).is_some_and(|id| ids.contains(id))
+            && reaches(volume, node)
+    });
+    volumes.map(|(object, _)| object).collect()
 }
 
 /// Whether this node has to remove the volume's folder: the volume is being deleted, and no claim

@@ -8,6 +8,7 @@ mod assign;
 mod autoscaler;
 mod bound;
 mod built_in;
+mod claim_data;
 mod commit;
 mod cron_job;
 mod daemon_set;

@@ -417,3 +417,65 @@ proptest! {
         prop_assert_eq!(world.full_pass(), Vec::<String>::new());
     }
 }
+
+fn with_size(replicas: i32, size: &str) -> Value {
+    let mut set = with_claims(replicas, json!({}));
+    set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] =
+        size.into();
+    set
+}
+
+fn capacities(world: &World) -> Vec<String> {
+    let claims = world.all::<PersistentVolumeClaim>().into_iter();
+    claims.map(|(_, c)| c.status.clone().unwrap().capacity.unwrap()["storage"].0.clone()).collect()
+}
+
+#[test]
+fn a_larger_template_grows_the_claims_and_restarts_no_pod() {
+    let mut world = world();
+    world.put(with_size(2, "1Gi"));
+    roll(&mut world);
+    let pods = world.bound();
+    world.edit::<PersistentVolumeClaim>("data-db-1", |claim| {
+        claim["spec"]["resources"]["requests"]["storage"] = "5Gi".into();
+    });
+    world.put(with_size(2, "2Gi"));
+    roll(&mut world);
+    assert_eq!(capacities(&world), ["2Gi", "5Gi"]);
+    assert_eq!(world.bound(), pods);
+    assert_eq!(world.full_pass(), Vec::<String>::new());
+}
+
+#[test]
+fn claims_grow_once_their_class_allows_it() {
+    let class = |expands: bool| {
+        json!({
+            "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "local" },
+            "provisioner": "local.mainstay.io", "volumeBindingMode": "WaitForFirstConsumer",
+            "allowVolumeExpansion": expands,
+        })
+    };
+    let mut world = world();
+    world.put(with_size(1, "1Gi"));
+    roll(&mut world);
+    world.put(class(false));
+    world.put(with_size(1, "2Gi"));
+    roll(&mut world);
+    assert_eq!(capacities(&world), ["1Gi"]);
+    assert!(world.messages("VolumeResizeFailed")[0].ends_with("set allowVolumeExpansion"));
+    world.put(class(true));
+    roll(&mut world);
+    assert_eq!(capacities(&world), ["2Gi"]);
+}
+
+#[test]
+fn the_deleted_claim_of_a_pending_pod_is_created_again() {
+    let mut world = World::new();
+    world.put(with_size(1, "1Gi"));
+    world.settle();
+    world.delete::<PersistentVolumeClaim>("default", "data-db-0");
+    world.settle();
+    world.node("a", "8", "8Gi");
+    world.settle();
+    assert_eq!((claims(&world), world.bound().len()), (vec!["data-db-0".to_owned()], 1));
+}

@@ -11,7 +11,7 @@ use state::Command;
 use super::world::{World, pod};
 use crate::storage::{claim::fault, volume::is_to_remove};
 
-fn claim(name: &str, spec: Value) -> Value {
+pub(super) fn claim(name: &str, spec: Value) -> Value {
     let mut value = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": { "name": name, "namespace": "default" },
@@ -30,7 +30,7 @@ fn merge(into: &mut Value, more: &Value) {
     }
 }
 
-fn volume(name: &str, size: &str, spec: Value) -> Value {
+pub(super) fn volume(name: &str, size: &str, spec: Value) -> Value {
     let mut value = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": name },
         "spec": {
@@ -42,13 +42,13 @@ fn volume(name: &str, size: &str, spec: Value) -> Value {
     value
 }
 
-fn user(name: &str, claim: &str) -> Value {
+pub(super) fn user(name: &str, claim: &str) -> Value {
     let volumes = json!([{ "name": "data", "persistentVolumeClaim": { "claimName": claim } }]);
     pod(name, "1", json!({ "volumes": volumes }))
 }
 
 /// The node's agent reports these volume folders.
-fn hold(world: &mut World, node: &str, folders: &[String]) {
+pub(super) fn hold(world: &mut World, node: &str, folders: &[String]) {
     let status = world.get::<Node>(node).status.clone();
     let mut status = serde_json::to_value(status).unwrap();
     status["volumesInUse"] = json!(folders);
@@ -63,17 +63,17 @@ fn hold(world: &mut World, node: &str, folders: &[String]) {
 }
 
 /// The phase of a claim and its volume.
-fn state(world: &World, name: &str) -> (String, String) {
+pub(super) fn state(world: &World, name: &str) -> (String, String) {
     let claim = world.get::<PersistentVolumeClaim>(name);
     let phase = claim.status.clone().unwrap_or_default().phase.unwrap_or_default();
     (phase, claim.spec.clone().unwrap().volume_name.unwrap_or_default())
 }
 
-fn on(world: &World, pod: &str) -> String {
+pub(super) fn on(world: &World, pod: &str) -> String {
     world.get::<Pod>(pod).spec.clone().unwrap().node_name.unwrap_or_default()
 }
 
-fn phase(world: &World, volume: &str) -> Option<String> {
+pub(super) fn phase(world: &World, volume: &str) -> Option<String> {
     let volume = world.view().get::<PersistentVolume>("", volume)?;
     volume.status.clone().unwrap_or_default().phase
 }

@@ -21,7 +21,10 @@ use model::{GroupKind, Key, NodeName, Object, fnv1a};
 use schedule::volumes::claims;
 use state::{View, has_agent};
 
-use crate::{network::gateway::surroundings, storage::volume::is_to_remove};
+use crate::{
+    network::gateway::surroundings,
+    storage::volume::{is_to_remove, to_undelete},
+};
 
 pub(super) fn is_on(object: &Object, node: &NodeName) -> bool {
     let spec = object.view::<Pod>().and_then(|pod| pod.spec.as_ref());
@@ -80,6 +83,7 @@ pub(super) fn own_objects(view: &View, node: &NodeName) -> BTreeMap<Key, Object>
     if let Some(node) = view.object(&Key::of::<Node>("", node.as_str())) {
         let volumes = view.of_kind(&GroupKind::of::<PersistentVolume>(), None);
         volumes.filter(|volume| is_to_remove(volume, node)).for_each(&mut add);
+        to_undelete(view, node).into_iter().for_each(&mut add);
     }
     wanted
 }

@@ -68,7 +68,7 @@ fn claim_name(template: &str, set: &Object, ordinal: i32) -> String {
 }
 
 /// Whether the name of a claim belongs to this set.
-pub(super) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
+pub(crate) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
     let name = set.metadata.name.as_deref().unwrap_or_default();
     templates(set).any(|template| {
         let template = template.metadata.name.as_deref().unwrap_or_default();

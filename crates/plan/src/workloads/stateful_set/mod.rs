@@ -15,13 +15,15 @@ use k8s_openapi::{
     api::{
         apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus},
         core::v1::{Namespace, PersistentVolumeClaim, Pod, PodTemplateSpec},
+        storage::v1::StorageClass,
     },
     apimachinery::pkg::apis::meta::v1::LabelSelector,
 };
 use model::{GroupKind, Key, Object, Timestamp};
 use policy::{Ledger, Refusal};
-use state::{Change, View};
+use state::{Change, NewEvent, View};
 
+pub(crate) use self::identity::may_claim;
 use self::{
     identity::{Retention, ordinal_of},
     step::{Deed, Member, Rules, Update},
@@ -35,6 +37,7 @@ use super::{
 };
 use crate::{Controller, Inputs, Plan, batch::Batch, condition::WAITING, order, pods};
 
+mod growth;
 mod identity;
 mod step;
 
@@ -76,6 +79,10 @@ fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
         let sets = view.list::<StatefulSet>(Some(&key.namespace));
         let named = sets.filter(|(_, set)| identity::may_claim(set, &key.name));
         return named.map(|(object, _)| object.key().clone()).collect();
+    }
+    if key.is::<StorageClass>() {
+        // The class may allow claims to grow now.
+        return all(view);
     }
     if key.is::<Namespace>() && crate::is_new(change) {
         return of_namespace(view, Some(&key.name));
@@ -248,7 +255,7 @@ impl<'a> Step<'a, '_> {
     ) -> Option<Refusal> {
         let set = &self.object.key().name;
         let mut ledger = Ledger::new(self.view);
-        let mut refused = None;
+        let mut refused = self.replace_lost_claims(rules, members, &mut ledger).err();
         for deed in deeds.into_iter().take(BURST_MAX) {
             let ordinal = match deed {
                 Deed::Create(ordinal) => ordinal,
@@ -278,6 +285,41 @@ impl<'a> Step<'a, '_> {
         refused
     }
 
+    /// Creates the deleted claims of pods that wait for a node.
+    fn replace_lost_claims(
+        &mut self,
+        rules: &Rules<'_>,
+        members: &BTreeMap<i32, Member<'_>>,
+        ledger: &mut Ledger<'_>,
+    ) -> Result<(), Refusal> {
+        let waits = |member: &Member<'_>| {
+            let pod = member.object.view::<Pod>();
+            pod.is_some_and(|pod| pods::is_active(member.object, pod) && pods::node(pod).is_none())
+        };
+        let waiting = members.iter().filter(|(n, one)| rules.ordinals().contains(n) && waits(one));
+        for (ordinal, member) in waiting {
+            for claim in identity::claims(self.object, self.set, *ordinal) {
+                if self.live_claim(&claim).is_none() {
+                    let claim = offspring::admitted(self.view, &claim, ledger)?;
+                    self.put_claim(claim, &member.object.key().name);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn live_claim(&self, claim: &PersistentVolumeClaim) -> Option<&'a Object> {
+        let name = claim.metadata.name.as_deref().unwrap_or_default();
+        self.view.object(&Key::of::<PersistentVolumeClaim>(&self.object.key().namespace, name))
+    }
+
+    fn put_claim(&mut self, claim: Object, pod: &str) {
+        let (name, set) = (&claim.key().name, &self.object.key().name);
+        let text = format!("create Claim {name} Pod {pod} in StatefulSet {set} success");
+        self.batch.event(self.object, NAME, "SuccessfulCreate", text);
+        self.batch.put_new(claim);
+    }
+
     fn create(
         &mut self,
         ordinal: i32,
@@ -292,10 +334,7 @@ impl<'a> Step<'a, '_> {
             return Err(Refusal { resource: "pods".to_owned(), name, why });
         }
         let claims = identity::claims(self.object, self.set, ordinal);
-        let live = |claim: &PersistentVolumeClaim| {
-            let name = claim.metadata.name.as_deref().unwrap_or_default();
-            self.view.object(&Key::of::<PersistentVolumeClaim>(&key.namespace, name))
-        };
+        let live = |claim: &PersistentVolumeClaim| self.live_claim(claim);
         if claims.iter().filter_map(live).any(|o| identity::is_going(o, &name)) {
             // The old claim is being deleted: the pod is created later, with a new claim.
             return Ok(());
@@ -307,10 +346,7 @@ impl<'a> Step<'a, '_> {
         let pod = offspring::admitted(self.view, &pod, ledger)?;
         let set = &self.object.key().name;
         for claim in missing {
-            let claimed = &claim.key().name;
-            let text = format!("create Claim {claimed} Pod {name} in StatefulSet {set} success");
-            self.batch.event(self.object, NAME, "SuccessfulCreate", text);
-            self.batch.put_new(claim);
+            self.put_claim(claim, &name);
         }
         let text = format!("create Pod {name} in StatefulSet {set} successful");
         self.batch.event(self.object, NAME, "SuccessfulCreate", text);
@@ -318,7 +354,8 @@ impl<'a> Step<'a, '_> {
         Ok(())
     }
 
-    /// Sets the owner with which each claim is deleted: the set, its pod, or none.
+    /// Sets the size of each claim, and the owner with which it is deleted: the set, its pod, or
+    /// none.
     fn keep_claims(&mut self, rules: &Rules<'_>, members: &BTreeMap<i32, Member<'_>>) {
         let retention = Retention::of(self.set);
         for (ordinal, member) in members {
@@ -326,17 +363,33 @@ impl<'a> Step<'a, '_> {
                 true => retention.in_use(self.object),
                 false => retention.scaled_away(self.object, member.object),
             };
-            for claim in identity::claims(self.object, self.set, *ordinal) {
-                let name = claim.metadata.name.as_deref().unwrap_or_default();
-                let key = Key::of::<PersistentVolumeClaim>(&self.object.key().namespace, name);
-                let live = self.view.object(&key).filter(|o| !o.is_terminating());
-                let changed = live.and_then(|live| {
-                    Some((live, identity::owned_by(live, self.object, member.object, &owner)?))
-                });
-                if let Some((live, changed)) = changed {
-                    self.batch.update(live, &changed);
+            for template in identity::claims(self.object, self.set, *ordinal) {
+                let live = self.live_claim(&template).filter(|live| !live.is_terminating());
+                let Some((live, claim)) = live.zip(live.and_then(Object::view)) else { continue };
+                let owned = identity::owned_by(live, self.object, member.object, &owner);
+                let mut next = owned.unwrap_or_else(|| PersistentVolumeClaim::clone(claim));
+                if let Err(why) = growth::grow(self.view, live, &template, &mut next) {
+                    self.report_small_claim(live, &why);
+                }
+                if next != *claim {
+                    self.batch.update(live, &next);
                 }
             }
+        }
+    }
+
+    /// Records why a claim does not grow, unless the same event is still stored.
+    fn report_small_claim(&mut self, claim: &Object, why: &growth::Obstacle) {
+        let event = NewEvent {
+            regarding: self.object.key().clone(),
+            uid: self.object.uid().to_owned(),
+            warning: true,
+            reason: "VolumeResizeFailed".to_owned(),
+            message: format!("claim {} is smaller than its template; {why}", claim.key().name),
+            source: NAME.to_owned(),
+        };
+        if self.view.last_said(&event).is_none() {
+            self.batch.tell(event);
         }
     }
 

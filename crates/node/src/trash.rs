@@ -1,0 +1,161 @@
+//! The trash of a node: which folders of claims go into it, come out of it, and are erased.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
+use model::{
+    CommitRange, Key, Object, Objects, TRASH_SECONDS, Timestamp, TrashedFolder, VOLUME_DELETED_BY,
+    VOLUME_EPHEMERAL, VolumeFolder,
+};
+use schedule::{claim_data::folder_id, volumes::claims};
+
+/// Most folders of the trash in the status of a node, which is written to the log whole: at about
+/// 200 bytes each. Older ones stay on the disk until they expire.
+const REPORTED_MAX: usize = 500;
+
+/// The finalizer that a volume has as long as a claim has the volume.
+const CLAIMED: &str = "kubernetes.io/pv-protection";
+
+/// How long folders stay in the trash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention(pub Duration);
+
+impl Default for Retention {
+    fn default() -> Self {
+        Self(Duration::from_secs(TRASH_SECONDS.into()))
+    }
+}
+
+/// A folder whose volume was deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removal {
+    /// The folder.
+    pub folder: VolumeFolder,
+    /// The commits that deleted the claim.
+    pub deleted_by: Option<CommitRange>,
+    /// Whether the data belonged to one pod, and are erased at once.
+    pub is_ephemeral: bool,
+}
+
+/// The folders among `held` whose data are to be deleted: the volume is being deleted, no claim has
+/// it, and its policy is `Delete`. A volume that is deleted while a claim has it keeps its data.
+pub fn to_remove(objects: &Objects, held: &[VolumeFolder]) -> Vec<Removal> {
+    let removal = |(object, volume): (&Object, &PersistentVolume)| {
+        let policy = volume.spec.as_ref()?.persistent_volume_reclaim_policy.as_deref();
+        let id = folder_id(volume).filter(|_| is_released(object) && policy == Some("Delete"))?;
+        Some(Removal {
+            folder: held.iter().find(|folder| folder.id == id)?.clone(),
+            deleted_by: object.annotation(VOLUME_DELETED_BY).and_then(CommitRange::parse),
+            is_ephemeral: object.annotation(VOLUME_EPHEMERAL).is_some(),
+        })
+    };
+    objects.list::<PersistentVolume>().filter_map(removal).collect()
+}
+
+/// Whether a volume is being deleted and no claim has it.
+fn is_released(volume: &Object) -> bool {
+    volume.is_terminating() && !volume.meta().finalizers.iter().flatten().any(|one| one == CLAIMED)
+}
+
+/// The folders in the trash for which a volume exists again.
+pub fn to_undelete(objects: &Objects, trash: &[TrashedFolder]) -> Vec<VolumeFolder> {
+    let volumes = objects.list::<PersistentVolume>().filter(|(object, _)| !is_released(object));
+    let ids: BTreeSet<&str> = volumes.filter_map(|(_, volume)| folder_id(volume)).collect();
+    let folders = trash.iter().map(|trashed| &trashed.folder);
+    folders.filter(|folder| ids.contains(folder.id.as_str())).cloned().collect()
+}
+
+/// The next folder to erase: the oldest, once it has expired or when the disk is nearly full.
+pub fn to_erase(
+    trash: &[TrashedFolder],
+    lacks_space: bool,
+    now: Timestamp,
+) -> Option<&VolumeFolder> {
+    let oldest = trash.iter().min()?;
+    (lacks_space || oldest.expires_at <= now).then_some(&oldest.folder)
+}
+
+/// The names for `status.volumesInUse`: all folders, and the newest of the trash.
+pub fn report(held: &[VolumeFolder], trash: &[TrashedFolder]) -> Vec<String> {
+    let mut trash: Vec<&TrashedFolder> = trash.iter().collect();
+    trash.sort();
+    let newest = trash.into_iter().rev().take(REPORTED_MAX).map(ToString::to_string);
+    held.iter().map(ToString::to_string).chain(newest).collect()
+}
+
+/// Whether a pod that has not ended mounts the claim of a folder.
+pub fn is_user(pod: &Pod, folder: &VolumeFolder) -> bool {
+    let meta = &pod.metadata;
+    let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
+    let key = Key::of::<Pod>(namespace.unwrap_or_default(), name.unwrap_or_default());
+    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    !matches!(phase, Some("Succeeded" | "Failed"))
+        && pod.spec.iter().any(|spec| claims(&key, spec).any(|claim| folder.is_of(&claim.key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::LOCAL_DRIVER;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn folder(id: &str) -> VolumeFolder {
+        VolumeFolder { namespace: "shop".into(), claim: "data".into(), id: id.into() }
+    }
+
+    fn trashed(id: &str, at: i64) -> TrashedFolder {
+        let (deleted_at, expires_at) = (Timestamp(at), Timestamp(at + 100));
+        TrashedFolder { deleted_at, expires_at, folder: folder(id), deleted_by: None }
+    }
+
+    fn volume(is_deleted: bool, finalizers: Value, policy: &str) -> Objects {
+        let mut volume = json!({
+            "apiVersion": "v1", "kind": "PersistentVolume",
+            "metadata": {"name": "pvc-u1", "finalizers": finalizers},
+            "spec": {
+                "persistentVolumeReclaimPolicy": policy,
+                "csi": {"driver": LOCAL_DRIVER, "volumeHandle": "u1"},
+            },
+        });
+        if is_deleted {
+            volume["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        }
+        Objects::from_iter([Object::from_value(&volume).unwrap()])
+    }
+
+    /// `kubectl delete pv` must not delete the data of a claim that pods use.
+    #[test]
+    fn data_go_only_when_no_claim_has_them() {
+        let is_removed = |objects: Objects| !to_remove(&objects, &[folder("u1")]).is_empty();
+        let free = || json!(["local.mainstay.io/folder"]);
+        assert!(is_removed(volume(true, free(), "Delete")));
+        assert!(!is_removed(volume(true, json!([CLAIMED, "local.mainstay.io/folder"]), "Delete")));
+        assert!(!is_removed(volume(true, free(), "Retain")));
+        assert!(!is_removed(volume(false, free(), "Delete")));
+    }
+
+    /// Must not happen: the volume that is being deleted takes its folder out of the trash again.
+    #[test]
+    fn a_folder_leaves_the_trash_for_a_volume_that_stays() {
+        let trash = [trashed("u1", 0), trashed("u2", 0)];
+        assert_eq!(to_undelete(&volume(false, json!([]), "Delete"), &trash), [folder("u1")]);
+        assert_eq!(to_undelete(&volume(true, json!([]), "Delete"), &trash), []);
+    }
+
+    #[test]
+    fn the_oldest_folder_is_erased_when_it_expires_or_space_runs_out() {
+        let trash = [trashed("a-new", 50), trashed("z-old", 10)];
+        assert_eq!(to_erase(&trash, false, Timestamp(109)), None);
+        assert_eq!(to_erase(&trash, false, Timestamp(110)), Some(&folder("z-old")));
+        assert_eq!(to_erase(&trash, true, Timestamp(60)), Some(&folder("z-old")));
+    }
+
+    #[test]
+    fn a_large_trash_is_reported_from_its_newest_end() {
+        let trash: Vec<_> = (0..600).map(|n| trashed(&n.to_string(), n)).collect();
+        let names = report(&[folder("live")], &trash);
+        assert_eq!(names.len(), 1 + REPORTED_MAX);
+        assert_eq!(names[..2], [folder("live").to_string(), trash[599].to_string()]);
+    }
+}
