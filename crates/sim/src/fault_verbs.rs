@@ -22,6 +22,10 @@ impl Stage {
                 (0..world.log.servers.len()).for_each(|server| world.kill_server(server));
             }
             ("lose", ["cluster"]) => world.lose_cluster(),
+            ("lose", ["volumes", node]) => {
+                let node = known(world, node)?;
+                world.nodes.entry(node).and_modify(|node| node.machine.storage.lose());
+            }
             ("back", ["up"]) => world.backup = world.view().map(|view| view.to_snapshot()),
             ("restore", ["backup"]) => world.restore_backup()?,
             ("kill", ["server", server]) => world.kill_server(server_of(world, server)?),

@@ -12,6 +12,7 @@
 
 mod agents;
 mod chat;
+mod claim_data;
 mod clients;
 mod coverage;
 mod defect;

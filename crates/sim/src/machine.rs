@@ -155,6 +155,7 @@ impl Machine {
             (Step::StartContainer { id, name }, _) => {
                 let result = self.start_container(&want.uid, name, id, now);
                 if result.is_ok() {
+                    self.storage.write(want);
                     ending = self.ending(id, behaviour);
                 }
                 result
@@ -245,6 +246,7 @@ impl Machine {
         if !self.images.contains(&spec.image) {
             return Err(Error::NotFound(format!("No such image: {}", spec.image)));
         }
+        self.storage.mount(want)?;
         self.count += 1;
         let id = format!("{}-{}", self.name, self.count);
         self.made.insert(id.clone(), (spec.image.clone(), make.name.clone()));

@@ -34,6 +34,7 @@ impl Stage {
         Ok(match (verb, rest) {
             ("status", []) => status(view),
             ("pods", []) => self.pods(view),
+            ("data", []) => self.world.describe_claim_data(view),
             ("services", []) => services(view),
             ("history", []) => history(view),
             ("nodes?", []) => nodes(view),

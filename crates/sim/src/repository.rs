@@ -118,7 +118,8 @@ impl History for Repository {
     }
 
     fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
-        std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref()).any(|id| id == earlier)
+        std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref())
+            .any(|id| id == earlier)
     }
 }
 

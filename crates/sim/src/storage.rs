@@ -1,6 +1,9 @@
-//! The folders of claims on a machine, and its trash.
+//! The folders of claims on a machine with their contents, and its trash.
+//!
+//! Every container that starts writes one row into each folder of its pod. The simulation remembers
+//! all rows, so it knows when a folder has lost one.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use model::{Objects, Timestamp, TrashedFolder, VolumeFolder};
 use node::{
@@ -10,53 +13,97 @@ use node::{
     volumes::Source,
 };
 
+/// The rows of a folder: for each, the name of the pod that wrote it.
+pub(super) type Rows = Vec<String>;
+
 /// The disk with the data of claims. Nothing expires: no run lasts as long as the trash.
 #[derive(Debug, Default)]
 pub(super) struct Storage {
-    folders: BTreeSet<VolumeFolder>,
-    trash: Vec<TrashedFolder>,
+    pub(super) folders: BTreeMap<VolumeFolder, Rows>,
+    pub(super) trash: BTreeMap<TrashedFolder, Rows>,
+    /// All rows that were ever written on this machine, but to volumes of single pods that are
+    /// gone. This is not on the disk.
+    pub(super) written: BTreeMap<VolumeFolder, Rows>,
 }
 
 impl Storage {
     fn held(&self) -> Vec<VolumeFolder> {
-        self.folders.iter().cloned().collect()
+        self.folders.keys().cloned().collect()
+    }
+
+    fn trashed(&self) -> Vec<TrashedFolder> {
+        self.trash.keys().cloned().collect()
     }
 
     /// The names for the node's status.
     pub(super) fn report(&self) -> Vec<String> {
-        trash::report(&self.held(), &self.trash)
+        trash::report(&self.held(), &self.trashed())
     }
 
     /// Creates the folders of a pod, unless they have had data before.
     pub(super) fn prepare(&mut self, want: &Assignment) -> Result<(), Error> {
-        for volume in &want.volumes {
-            let Ok(Source::Folder { folder, must_exist, .. }) = &volume.source else { continue };
-            let had_data = *must_exist || self.trash.iter().any(|one| one.folder == *folder);
-            if had_data && !self.folders.contains(folder) {
-                let text = format!("the data of claim {} are missing", folder.claim);
-                return Err(Error::Refused(text));
+        for (folder, must_exist) in folders_of(want) {
+            let had_data = must_exist || self.trash.keys().any(|one| one.folder == *folder);
+            if had_data && !self.folders.contains_key(folder) {
+                return Err(missing(folder));
             }
-            self.folders.insert(folder.clone());
+            self.folders.entry(folder.clone()).or_default();
         }
         Ok(())
     }
 
-    /// Moves folders into the trash and out of it, as the agent does for the volumes that it gets.
-    pub(super) fn follow(&mut self, objects: &Objects, now: Timestamp) {
-        for folder in trash::to_undelete(objects, &self.trash) {
-            self.trash.retain(|trashed| trashed.folder != folder);
-            self.folders.insert(folder);
-        }
-        for removal in trash::to_remove(objects, &self.held()) {
-            self.folders.remove(&removal.folder);
-            if !removal.is_ephemeral {
-                self.trash.push(TrashedFolder {
-                    deleted_at: now,
-                    expires_at: now + Retention::default().0,
-                    folder: removal.folder,
-                    deleted_by: removal.deleted_by,
-                });
+    /// Checks that the folders of a pod can be mounted into a new container.
+    pub(super) fn mount(&self, want: &Assignment) -> Result<(), Error> {
+        let absent = folders_of(want).find(|(folder, _)| !self.folders.contains_key(folder));
+        absent.map_or(Ok(()), |(folder, _)| Err(missing(folder)))
+    }
+
+    /// Writes a row into each folder of a pod.
+    pub(super) fn write(&mut self, want: &Assignment) {
+        for (folder, _) in folders_of(want) {
+            if let Some(rows) = self.folders.get_mut(folder) {
+                rows.push(want.key.name.to_string());
+                self.written.entry(folder.clone()).or_default().push(want.key.name.to_string());
             }
         }
     }
+
+    /// Moves folders into the trash and out of it, as the agent does for the volumes that it gets.
+    pub(super) fn follow(&mut self, objects: &Objects, now: Timestamp) {
+        let returns = trash::to_undelete(objects, &self.trashed());
+        let returns = self.trash.extract_if(.., |trashed, _| returns.contains(&trashed.folder));
+        self.folders.extend(returns.map(|(trashed, rows)| (trashed.folder, rows)));
+        for removal in trash::to_remove(objects, &self.held()) {
+            let rows = self.folders.remove(&removal.folder).unwrap_or_default();
+            if removal.is_ephemeral {
+                self.written.remove(&removal.folder);
+                continue;
+            }
+            let trashed = TrashedFolder {
+                deleted_at: now,
+                expires_at: now + Retention::default().0,
+                folder: removal.folder,
+                deleted_by: removal.deleted_by,
+            };
+            self.trash.insert(trashed, rows);
+        }
+    }
+
+    /// Replaces the disk by an empty one.
+    pub(super) fn lose(&mut self) {
+        self.folders.clear();
+        self.trash.clear();
+    }
+}
+
+/// The folders of a pod, each with whether it must exist already.
+fn folders_of(want: &Assignment) -> impl Iterator<Item = (&VolumeFolder, bool)> {
+    want.volumes.iter().filter_map(|volume| match &volume.source {
+        Ok(Source::Folder { folder, must_exist, .. }) => Some((folder, *must_exist)),
+        _ => None,
+    })
+}
+
+fn missing(folder: &VolumeFolder) -> Error {
+    Error::Refused(format!("the data of claim {} are missing", folder.claim))
 }
