@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// An example call of each verb.
-pub(super) const EXAMPLES: [&str; 45] = [
+pub(super) const EXAMPLES: [&str; 46] = [
     "mainstay dev --detach",
     "mainstay dev stop --clean",
     "mainstay init --source https://git.example.org/shop.git --detach",

@@ -5,11 +5,10 @@
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use model::{
-    CommitRange, Key, LOCAL_DRIVER, Object, TrashedFolder, VOLUME_DELETED_BY, VOLUME_NODE,
+    CommitRange, Key, LOCAL_DRIVER, NodeName, Object, TrashedFolder, VOLUME_DELETED_BY,
+    VOLUME_NODE, VolumeFolder,
 };
 use state::View;
-
-use super::volumes::{folders, volume_of};
 
 /// The id of a volume's folder; `None` for a volume that is not a folder of a node.
 pub fn folder_id(volume: &PersistentVolume) -> Option<&str> {
@@ -31,6 +30,27 @@ fn listed(node: &Node) -> impl Iterator<Item = &str> {
 /// The ids of the folders on a node, without those in its trash.
 pub fn held(node: &Node) -> impl Iterator<Item = &str> {
     listed(node).filter_map(|name| Some(name.strip_prefix(LOCAL_DRIVER)?.rsplit_once('/')?.1))
+}
+
+/// The folders with a claim's data for which this cluster has no volume: an earlier cluster created
+/// them.
+pub fn folders<'a>(
+    view: &'a View,
+    claim: &'a Key,
+) -> impl Iterator<Item = (NodeName, VolumeFolder)> + 'a {
+    view.list::<Node>(None).flat_map(move |(object, node)| {
+        let held = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
+        let folders = held.filter_map(|name| name.parse::<VolumeFolder>().ok());
+        let left = folders.filter(move |folder| {
+            folder.is_of(claim) && view.object(&volume_of(&folder.id)).is_none()
+        });
+        left.map(|folder| (NodeName::new(&object.key().name), folder))
+    })
+}
+
+/// The volume for a folder.
+pub fn volume_of(folder: &str) -> Key {
+    Key::of::<PersistentVolume>("", &format!("pvc-{folder}"))
 }
 
 /// The folders in the trash of a node.

@@ -9,16 +9,17 @@ use std::collections::BTreeMap;
 use k8s_openapi::{
     api::{
         core::v1::{
-            Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
+            NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
             PersistentVolumeClaim, Pod, PodSpec,
         },
         storage::v1::StorageClass,
     },
     apimachinery::pkg::api::resource::Quantity as Text,
 };
-use model::{Key, LOCAL_DRIVER, NodeName, Object, Quantity, Selector, VolumeFolder};
+use model::{Key, LOCAL_DRIVER, NodeName, Object, Quantity, Selector};
 use state::View;
 
+pub use super::claim_data::{folders, volume_of};
 use super::{claim_data, filter, node::NodeState};
 
 /// The annotation of the default class, for claims without a class.
@@ -198,27 +199,6 @@ fn topology(class: &StorageClass) -> Option<NodeSelector> {
         NodeSelectorTerm { match_expressions: Some(labels), ..NodeSelectorTerm::default() }
     });
     Some(NodeSelector { node_selector_terms: node_selector_terms.collect() })
-}
-
-/// The folders with a claim's data for which this cluster has no volume: an earlier cluster created
-/// them.
-pub fn folders<'a>(
-    view: &'a View,
-    claim: &'a Key,
-) -> impl Iterator<Item = (NodeName, VolumeFolder)> + 'a {
-    view.list::<Node>(None).flat_map(move |(object, node)| {
-        let held = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-        let folders = held.filter_map(|name| name.parse::<VolumeFolder>().ok());
-        let left = folders.filter(move |folder| {
-            folder.is_of(claim) && view.object(&volume_of(&folder.id)).is_none()
-        });
-        left.map(|folder| (NodeName::new(&object.key().name), folder))
-    })
-}
-
-/// The volume for a folder.
-pub fn volume_of(folder: &str) -> Key {
-    Key::of::<PersistentVolume>("", &format!("pvc-{folder}"))
 }
 
 /// Selects one node.

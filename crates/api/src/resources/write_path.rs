@@ -148,9 +148,9 @@ fn is_of_life(change: &Change<'_>) -> bool {
         || change.wanted.is_some_and(|wanted| says(wanted) == says(live))
 }
 
-/// Whether a write changes a claim or volume that no file holds, such as those that StatefulSets and
-/// provisioners create, or only the binding of a volume. A file with a binding would keep the next
-/// cluster from finding the data.
+/// Whether a write changes a claim or volume that no file holds, such as those that StatefulSets
+/// and provisioners create, or only the binding of a volume. A file with a binding would keep the
+/// next cluster from finding the data.
 fn is_cluster_storage(view: &View, change: &Change<'_>) -> bool {
     let is_storage =
         change.key.is::<PersistentVolumeClaim>() || change.key.is::<PersistentVolume>();
