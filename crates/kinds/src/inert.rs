@@ -102,9 +102,10 @@ fn pod(spec: &Value, at: &str, check: &mut Check) {
 fn claim(spec: &Value, at: &str, check: &mut Check) {
     let source = CLAIM.into_iter().find(|field| spec[*field].is_object());
     if let Some(field) = source {
-        let text = "mainstay fills no volume from a data source: a new claim stays Pending until a \
-                    PersistentVolume is reserved for it; remove dataSource and dataSourceRef to \
-                    start empty";
+        let text = format!(
+            "a new claim stays Pending until a PersistentVolume is reserved for it, or dataSource \
+             and dataSourceRef are removed: {TEXT}"
+        );
         check.warn(format!("{at}.{field}"), text);
     }
 }

@@ -74,7 +74,7 @@ async fn a_volume_in_git_is_released_by_a_patch_and_no_commit_has_a_uid() {
         .views
         .borrow()
         .clone()
-        .object(&fixture::key("PersistentVolume/media"))
+        .object(&model::Key::of::<PersistentVolume>("", "media"))
         .unwrap()
         .value();
     bound["spec"]["claimRef"] = reference;
