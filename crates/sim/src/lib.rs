@@ -12,6 +12,7 @@
 
 mod agents;
 mod chat;
+mod claim_data;
 mod clients;
 mod coverage;
 mod defect;
@@ -41,6 +42,7 @@ mod servers;
 mod settle;
 mod shorten;
 mod source;
+mod storage;
 mod story;
 mod time;
 mod unit_source;

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     sync::Arc,
     time::Duration,
 };
@@ -9,7 +10,10 @@ use std::{
 use kinds::CommitSpec;
 use lead::StatusCommit;
 use model::{CommitId, Timestamp, fnv1a, fnv1a_from};
-use plan::delivery::{intake::Facts, purpose::REVERT_TRAILER};
+use plan::{
+    delivery::{intake::Facts, purpose::REVERT_TRAILER},
+    storage::restoration::History,
+};
 
 use super::defect::Defect;
 
@@ -115,6 +119,20 @@ pub(super) struct Repository {
     planted: Option<Defect>,
 }
 
+impl History for Repository {
+    type Error = Infallible;
+
+    fn read(&self, commit: &CommitId) -> Result<(Vec<CommitId>, String), Infallible> {
+        let read = |one: &StoredCommit| (one.parent.iter().cloned().collect(), one.message.clone());
+        Ok(self.get(commit).map(read).unwrap_or_default())
+    }
+
+    fn contains(&self, later: &CommitId, earlier: &CommitId) -> bool {
+        std::iter::successors(Some(later), |id| self.get(id)?.parent.as_ref())
+            .any(|id| id == earlier)
+    }
+}
+
 impl Repository {
     /// A remote without commits, with the fault that a test plants in it.
     pub(super) fn new(planted: Option<Defect>) -> Self {
@@ -204,6 +222,7 @@ impl Repository {
                 parents: stored.parent.iter().map(CommitId::to_string).collect(),
                 signed_by: None,
                 bases: BTreeMap::new(),
+                restored_volumes: Vec::new(),
             },
             trailers: trailers(&stored.message),
             seen_at,

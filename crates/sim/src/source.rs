@@ -253,6 +253,8 @@ impl World {
         }
         let tree = self.repository.get(commit)?.tree.clone();
         let (found, _) = self.render(&tree, &spec.path);
-        Some(intake::candidate(view, &spec, facts, &found, None, Vec::new()))
+        let mut candidate = intake::candidate(view, &spec, facts, &found, None, Vec::new());
+        let Ok(()) = plan::storage::restoration::note(view, &mut candidate, &self.repository);
+        Some(candidate)
     }
 }

@@ -18,7 +18,7 @@ mod rollout;
 
 pub use commit::{
     Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState, CommitStatus,
-    CommitTimings, RevertState,
+    CommitTimings, RestoredVolume, RevertState,
 };
 pub use freeze::{Freeze, FreezeSpec};
 pub use git_source::{

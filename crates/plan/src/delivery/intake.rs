@@ -123,6 +123,7 @@ pub fn candidate(
     });
     let mut wanted = wanted(manifests, (name, &commit), suspects, &scaled);
     wanted.retain(|desired| is_applied(view, desired));
+    storage::unbind(&mut wanted);
     let hooks = hook_selection::select(view, purpose, &mut wanted, &mut deletes);
     problems.extend(storage::scaled_away(view, &wanted, &trailers));
     let touched = wanted.iter().filter(|desired| differs(view, desired));
@@ -422,6 +423,7 @@ pub fn admit(
         ..status_of(view, candidate)
     };
     let mut commands = freeze::displaced(view, &candidate.name())?;
+    commands.extend(storage::deletion::of_commit(view, candidate));
     let record = record(candidate, status)?;
     commands.extend(adopt(view, candidate, (&record, source_object.as_ref()), &changed));
     Ok(commands)
