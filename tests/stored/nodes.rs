@@ -12,10 +12,10 @@ use mainstay::{agent::image, trust::KeyFiles};
 use serde_json::Value;
 
 use crate::{
-    promises::release,
+    promises::{archives, release},
     record,
-    servers::issue,
-    world::{World, deployment, run, until},
+    servers::{holds_what_it_held, issue},
+    world::{Container, IMAGE, World, deployment, run, until},
 };
 
 /// Fields that a later release must not change in an unchanged object.
@@ -196,13 +196,56 @@ fn opens_dev(test: &str, archive: &[u8]) {
 #[test]
 fn an_upgraded_node_keeps_its_containers_and_its_server_every_object() {
     let test = "an_upgraded_node_keeps_its_containers_and_its_server_every_object";
-    opens_node(test, include_bytes!("9a41561/node.tar.gz"));
+    for (release, archive) in archives("node.tar.gz") {
+        eprintln!("-- {release}");
+        opens_node(test, &archive);
+    }
 }
 
 #[test]
 fn an_upgraded_cluster_on_one_machine_goes_on() {
     let test = "an_upgraded_cluster_on_one_machine_goes_on";
-    opens_dev(test, include_bytes!("9a41561/dev.tar.gz"));
+    for (release, archive) in archives("dev.tar.gz") {
+        eprintln!("-- {release}");
+        opens_dev(test, &archive);
+    }
+}
+
+/// The archive has the folder of `mainstay dev` with a StatefulSet whose volume holds a file, and
+/// the lists of a server's archive. Its containers are gone, as after a reboot.
+#[test]
+fn an_upgraded_cluster_keeps_the_data_of_its_volumes() {
+    let Some(w) = World::up("an_upgraded_cluster_keeps_the_data_of_its_volumes", 1) else { return };
+    let archive = include_bytes!("d5b4832/dev-volume.tar.gz");
+    tar::Archive::new(GzDecoder::new(&archive[..])).unpack(w.path("")).unwrap();
+    run(w.inside(1, &["hostname", "sw-n1"]));
+    run(w.harness(&["docker", "1", "tag", IMAGE, "held/web:1"]));
+    let server = w.path("server");
+    let dir = server.to_str().unwrap();
+    w.ok(1, &["dev", "--dir", dir, "--detach"]);
+    let list = |path: &str| record::get(&w, &server, path)["items"].as_array().unwrap().clone();
+    until("the pods that show the parts of mainstay are back", || {
+        let pods = list("/api/v1/namespaces/kube-system/pods");
+        (pods.len() >= 6).then_some(())
+    });
+    holds_what_it_held(&w.path(""), list);
+
+    let is_db = |container: &Container| container.pod == "default/db-0" && container.name == "db";
+    let db = until("the database has a container", || w.containers(1).into_iter().find(is_db));
+    let format = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}"#;
+    let volume = run(w.harness(&["docker", "1", "inspect", "-f", format, &db.id]));
+    let row = run(w.inside(1, &["cat", &format!("{}/row", volume.trim())]));
+    assert_eq!(row.trim(), "kept");
+
+    run(w.git(&["remote", "set-url", "origin", &format!("{dir}/repo.git")]));
+    run(w.git(&["pull", "-q", "origin", "main"]));
+    let map = r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "later"}}"#;
+    w.push(&[("later.yaml", map)], "Another one");
+    until("the commit is applied", || {
+        let maps = list("/api/v1/namespaces/default/configmaps");
+        maps.iter().any(|map| map["metadata"]["name"] == "later").then_some(())
+    });
+    w.ok(1, &["dev", "stop", "--dir", dir, "--clean"]);
 }
 
 /// Records an archive of this build; with `RELEASE` the archive is saved.

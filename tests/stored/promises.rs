@@ -28,6 +28,21 @@ pub(crate) fn release() -> Option<PathBuf> {
     Some(folder)
 }
 
+/// The name and the archive `file` of each release.
+pub(crate) fn archives(file: &str) -> Vec<(String, Vec<u8>)> {
+    let folders = fs::read_dir(here()).unwrap().map(|entry| entry.unwrap().path());
+    // The folder that this run writes is not complete yet.
+    let folders = folders.filter(|folder| folder.is_dir() && Some(folder) != release().as_ref());
+    let archive = |folder: PathBuf| {
+        let path = folder.join(file);
+        let bytes = fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+        (folder.file_name().unwrap().display().to_string(), bytes)
+    };
+    let all: Vec<_> = folders.map(archive).collect();
+    assert!(!all.is_empty(), "no release has {file}");
+    all
+}
+
 /// Fails if `broken` finds a broken promise of any release in its `file`.
 fn hold(file: &str, now: &Lines, broken: impl Fn(&Lines) -> Vec<String>) {
     if let Some(folder) = release() {
@@ -229,7 +244,7 @@ fn every_metric_is_there_with_its_type_and_labels() {
 }
 
 /// Annotations, labels, trailers, branches and files that users and their programs write or read.
-const WORDS: [&str; 35] = [
+const WORDS: &[&str] = &[
     "mainstay.io/commit",
     "mainstay.io/depends-on",
     "mainstay.io/hook",
@@ -265,6 +280,33 @@ const WORDS: [&str; 35] = [
     "refs/notes/mainstay-bootstrap",
     "refs/notes/mainstay-plan",
     ".mainstayignore",
+    "mainstay.io/acme-hosts",
+    "mainstay.io/gateway",
+    "mainstay.io/ingress",
+    "mainstay.io/keys",
+    "mainstay.io/sandbox:2",
+    "local.mainstay.io",
+    "local.mainstay.io/folder",
+    "node.mainstay.io/awaited-until",
+    "node.mainstay.io/conditions-before-silence",
+    "node.mainstay.io/fenced-from",
+    "node.mainstay.io/role-taints",
+    "node.mainstay.io/server",
+    "node.mainstay.io/stops-until",
+    "daemonset.mainstay.io/failures",
+    "Deletes",
+    "mainstay/status-earlier",
+    "argocd.argoproj.io/hook",
+    "argocd.argoproj.io/hook-delete-policy",
+    "argocd.argoproj.io/sync-options",
+    "argocd.argoproj.io/sync-wave",
+    "config.kubernetes.io/depends-on",
+    "helm.sh/hook",
+    "helm.sh/hook-delete-policy",
+    "helm.sh/hook-weight",
+    "kustomize.toolkit.fluxcd.io/prune",
+    "kustomize.toolkit.fluxcd.io/reconcile",
+    "kustomize.toolkit.fluxcd.io/ssa",
 ];
 
 fn sources(folder: &Path, found: &mut String) {
@@ -287,5 +329,5 @@ fn every_word_that_people_write_is_read() {
     for word in WORDS {
         assert!(source.contains(&format!("\"{word}\"")), "nothing reads {word}");
     }
-    keep("words.txt", &WORDS.map(str::to_owned).into());
+    keep("words.txt", &WORDS.iter().map(|word| (*word).to_owned()).collect());
 }

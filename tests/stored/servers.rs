@@ -1,7 +1,9 @@
 //! This build opens a server's folder of an earlier release: nothing is lost, and the server works.
 //!
 //! An archive has the folder of a server (`server`), its repository (`repo.git`), and the objects
-//! that kubectl listed (`objects.json`, `names.txt`).
+//! that kubectl listed (`objects.json`, `names.txt`). The release made it in `/tmp/st`, by
+//! `mainstay init --source file:///tmp/st/repo.git --advertise 127.0.0.1:6443`. The namespace `own`
+//! has the Secret `db` with `password: kept`.
 
 use std::{
     collections::BTreeSet,
@@ -27,8 +29,10 @@ use mainstay::{
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
+use crate::promises::archives;
+
 /// The path of the list for each kind in `names.txt`.
-const PATHS: [(&str, &str); 7] = [
+const PATHS: [(&str, &str); 8] = [
     ("configmap", "/api/v1/configmaps"),
     ("cronjob.batch", "/apis/batch/v1/cronjobs"),
     ("deployment.apps", "/apis/apps/v1/deployments"),
@@ -36,6 +40,7 @@ const PATHS: [(&str, &str); 7] = [
     ("replicaset.apps", "/apis/apps/v1/replicasets"),
     ("secret", "/api/v1/secrets"),
     ("service", "/api/v1/services"),
+    ("statefulset.apps", "/apis/apps/v1/statefulsets"),
 ];
 
 /// Fields that a later server must not change in an unchanged object.
@@ -63,6 +68,7 @@ impl Stored {
         let text = fs::read_to_string(&config).unwrap();
         let text = text
             .replace("file:///tmp/st/repo.git", &repository)
+            .replace("/tmp/st/server", stored.server().to_str().unwrap())
             .replace("listen: 0.0.0.0:6443", "listen: 127.0.0.1:0")
             .replace("metrics: 127.0.0.1:9345", "metrics: 127.0.0.1:0");
         fs::write(&config, text).unwrap();
@@ -157,12 +163,13 @@ fn list(client: &Client, path: &str) -> Vec<Value> {
 }
 
 /// Asserts that every stored object still exists, with the same content and address.
-fn holds_what_it_held(client: &Client, stored: &Stored) {
-    let names = fs::read_to_string(stored.0.path().join("names.txt")).unwrap();
+/// `folder` has the lists of the archive, and `list` returns the objects at a path.
+pub(crate) fn holds_what_it_held(folder: &Path, list: impl Fn(&str) -> Vec<Value>) {
+    let names = fs::read_to_string(folder.join("names.txt")).unwrap();
     let mut found = BTreeSet::new();
     let mut all = Vec::new();
     for (kind, path) in PATHS {
-        for object in list(client, path) {
+        for object in list(path) {
             found.insert(format!("{kind}/{}", object["metadata"]["name"].as_str().unwrap()));
             all.push(object);
         }
@@ -171,7 +178,7 @@ fn holds_what_it_held(client: &Client, stored: &Stored) {
     assert!(lost.is_empty(), "lost: {lost:?}");
 
     let then: Value =
-        serde_json::from_slice(&fs::read(stored.0.path().join("objects.json")).unwrap()).unwrap();
+        serde_json::from_slice(&fs::read(folder.join("objects.json")).unwrap()).unwrap();
     for old in then["items"].as_array().unwrap() {
         let uid = &old["metadata"]["uid"];
         let same = all.iter().find(|object| object["metadata"]["uid"] == *uid);
@@ -183,23 +190,29 @@ fn holds_what_it_held(client: &Client, stored: &Stored) {
 }
 
 #[test]
-fn a_server_of_the_first_release_opens_whole_and_goes_on() {
-    let stored = Stored::first();
+fn the_server_of_every_release_opens_whole_and_accepts_writes() {
+    for (release, archive) in archives("server.tar.gz") {
+        eprintln!("-- {release}");
+        opens_server(&Stored::unpack(&archive));
+    }
+}
+
+fn opens_server(stored: &Stored) {
     // Longer than the lifetime of certificates.
     stored.age(365);
     let client = stored.start();
-    holds_what_it_held(&client, &stored);
+    holds_what_it_held(stored.0.path(), |path| list(&client, path));
     let secret = ask(&client, "GET", "/api/v1/namespaces/own/secrets/db", &Value::Null);
     assert_eq!(secret["data"]["password"], "a2VwdA==", "kept");
 
     let maps = "/api/v1/namespaces/own/configmaps";
     let new = json!({ "metadata": { "name": "later" }, "data": { "by": "this build" } });
     let uid = ask(&client, "POST", maps, &new)["metadata"]["uid"].clone();
-    let many = format!("{maps}/many");
-    let mut changed = ask(&client, "GET", &many, &Value::Null);
+    let old = "/api/v1/namespaces/own/secrets/db";
+    let mut changed = secret;
     let before = changed["data"].clone();
     changed["metadata"]["labels"] = json!({ "seen": "again" });
-    ask(&client, "PUT", &many, &changed);
+    ask(&client, "PUT", old, &changed);
     stored.stop();
     for (name, expect) in
         [("", 0o700), ("log/log", 0o700), ("log/id", 0o600), ("server.log", 0o600)]
@@ -211,9 +224,9 @@ fn a_server_of_the_first_release_opens_whole_and_goes_on() {
     let client = stored.start();
     let later = ask(&client, "GET", &format!("{maps}/later"), &Value::Null);
     assert_eq!((&later["metadata"]["uid"], &later["data"]["by"]), (&uid, &"this build".into()));
-    let many = ask(&client, "GET", &many, &Value::Null);
-    assert_eq!((&many["metadata"]["labels"]["seen"], &many["data"]), (&"again".into(), &before));
-    holds_what_it_held(&client, &stored);
+    let old = ask(&client, "GET", old, &Value::Null);
+    assert_eq!((&old["metadata"]["labels"]["seen"], &old["data"]), (&"again".into(), &before));
+    holds_what_it_held(stored.0.path(), |path| list(&client, path));
     stored.stop();
 }
 
