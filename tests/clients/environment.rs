@@ -28,7 +28,11 @@ pub(crate) fn environment(test: &str) -> Option<PathBuf> {
     match begun.and_then(|()| succeeds(pip, &install)) {
         Ok(()) => std::fs::write(made, wanted).unwrap(),
         Err(why) => {
-            eprintln!("skipped: {test}: needs Python with venv, and its packages: {why}");
+            fixture::skip(
+                test,
+                fixture::Missing::Setup,
+                format!("needs Python with venv, and its packages: {why}"),
+            );
             return None;
         }
     }

@@ -25,11 +25,15 @@ fn program(test: &str) -> Option<PathBuf> {
     let needed = needed();
     match installed() {
         None => {
-            eprintln!("skipped: {test}: needs Go {needed}");
+            fixture::skip(test, fixture::Missing::Setup, format!("needs Go {needed}"));
             return None;
         }
         Some(version) if numbers(&version) < numbers(&needed) => {
-            eprintln!("skipped: {test}: needs Go {needed}, here is {version}");
+            fixture::skip(
+                test,
+                fixture::Missing::Setup,
+                format!("needs Go {needed}, here is {version}"),
+            );
             return None;
         }
         Some(_) => {}

@@ -22,9 +22,10 @@ fn helm() -> Option<PathBuf> {
 #[test]
 fn helm_keeps_its_releases_where_git_holds_what_they_make() {
     let Some(program) = helm() else {
-        eprintln!(
-            "skipped: helm_keeps_its_releases_where_git_holds_what_they_make: needs helm, which \
-             `tests/run prepare` gets where there is micromamba"
+        fixture::skip(
+            &fixture::test_name(),
+            fixture::Missing::Setup,
+            "needs helm, which `tests/run prepare` gets with micromamba",
         );
         return;
     };

@@ -166,7 +166,7 @@ fn commits_come_over_http_at_once_by_a_signed_hook() {
         return serve_git(Path::new(&port_file));
     }
     if !Path::new("/usr/lib/git-core/git-http-backend").exists() {
-        return eprintln!("skipped {test}: needs git http-backend");
+        return fixture::skip(test, fixture::Missing::Setup, "needs git http-backend");
     }
     let Some(w) = World::up(test, 1) else { return };
     run(std::process::Command::new("git").arg("-C").arg(w.path("repo.git")).args([
@@ -238,7 +238,7 @@ fn serve_git(port_file: &Path) {
 fn commits_come_over_ssh() {
     let test = "commits_come_over_ssh";
     if !Path::new("/usr/sbin/sshd").exists() {
-        return eprintln!("skipped {test}: needs sshd");
+        return fixture::skip(test, fixture::Missing::Setup, "needs sshd");
     }
     let Some(w) = World::up(test, 1) else { return };
     let path = |name: &str| w.path(name).display().to_string();

@@ -201,7 +201,11 @@ fn check(name: &str) {
     for recorded in RECORDED {
         match all.iter().find(|(version, _)| version == recorded) {
             Some((version, kubectl)) => wrong.extend(check_with(name, version, kubectl)),
-            None => eprintln!("skipped: {name}: with kubectl {recorded}, which is not here"),
+            None => fixture::skip(
+                name,
+                fixture::Missing::Setup,
+                format!("with kubectl {recorded}, which is not here"),
+            ),
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

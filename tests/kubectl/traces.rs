@@ -128,7 +128,11 @@ fn every_kubectl_sends_what_is_written_down() {
     let all: Vec<_> = kubectls(test).into_iter().map(|found| (version(&found), found)).collect();
     for recorded in RECORDED {
         let Some((_, found)) = all.iter().find(|(version, _)| version == recorded) else {
-            eprintln!("skipped: {test}: with kubectl {recorded}, which is not here");
+            fixture::skip(
+                test,
+                fixture::Missing::Setup,
+                format!("with kubectl {recorded}, which is not here"),
+            );
             continue;
         };
         let world = World::up_with(1, "writes: direct\n");

@@ -56,7 +56,7 @@ pub(crate) fn kubectls(test: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|dir| dir.join("kubectl")).find(|p| p.exists());
     let Some(found) = found else {
-        eprintln!("skipped: {test}: needs kubectl");
+        fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
         return Vec::new();
     };
     let real = fs::canonicalize(&found).unwrap();
@@ -72,7 +72,11 @@ pub(crate) fn kubectls(test: &str) -> Vec<PathBuf> {
         match candidates.find(|path| path.exists()) {
             Some(path) => others.push(path),
             None => {
-                eprintln!("skipped: {test}: with kubectl {version}, which tests/run prepare makes");
+                fixture::skip(
+                    test,
+                    fixture::Missing::Setup,
+                    format!("with kubectl {version}, which tests/run prepare makes"),
+                );
             }
         }
     }

@@ -64,7 +64,11 @@ fn named(mut manifest: Value) -> Value {
 fn kubernetes_says_the_same_of_broken_manifests() {
     let Some(mut program) = Program::start() else {
         let name = "kubernetes_says_the_same_of_broken_manifests";
-        eprintln!("skipped: {name}: needs what `tests/run prepare` builds with Go");
+        fixture::skip(
+            name,
+            fixture::Missing::Setup,
+            "needs what `tests/run prepare` builds with Go",
+        );
         return;
     };
     let good = good_manifests();

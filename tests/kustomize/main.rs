@@ -203,7 +203,7 @@ fn there_are_enough_layouts() {
 #[test]
 fn the_kustomize_inside_kubectl_says_the_same() {
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        println!("skipped: there is no kubectl");
+        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "there is no kubectl");
         return;
     }
     let mut wrong = Vec::new();

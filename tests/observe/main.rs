@@ -76,7 +76,11 @@ const RAISED: [&str; 2] = ["MainstayCommitRefused", "MainstayDeploymentUnavailab
 fn prometheus_finds_data_behind_every_panel_and_rule() {
     let test = "prometheus_finds_data_behind_every_panel_and_rule";
     let Some(tools) = prometheus::find() else {
-        eprintln!("skipped {test}: needs prometheus and promtool (Debian package prometheus)");
+        fixture::skip(
+            test,
+            fixture::Missing::Setup,
+            "needs prometheus and promtool (Debian package prometheus)",
+        );
         return;
     };
     node::inside(test, async move {
@@ -168,11 +172,15 @@ const USUAL_QUERIES: [&str; 17] = [
 fn the_usual_jobs_of_prometheus_find_their_metrics() {
     let test = "the_usual_jobs_of_prometheus_find_their_metrics";
     if std::process::Command::new("kubectl").arg("help").output().is_err() {
-        eprintln!("skipped {test}: needs kubectl");
+        fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
         return;
     }
     let Some(tools) = prometheus::find() else {
-        eprintln!("skipped {test}: needs prometheus and promtool (Debian package prometheus)");
+        fixture::skip(
+            test,
+            fixture::Missing::Setup,
+            "needs prometheus and promtool (Debian package prometheus)",
+        );
         return;
     };
     node::inside(test, async move {

@@ -123,7 +123,7 @@ fn drive(cluster: &Cluster) {
 fn a_browser_shows_and_changes_the_cluster() {
     let test = "a_browser_shows_and_changes_the_cluster";
     if let Some(missing) = missing() {
-        eprintln!("skipped {test}: {missing}");
+        fixture::skip(test, fixture::Missing::Setup, missing);
         return;
     }
     node::inside(test, async {

@@ -30,7 +30,7 @@ pub(crate) fn inside(test: &str, body: impl Future<Output = ()>) {
         return runtime.block_on(body);
     }
     if let Some(missing) = missing() {
-        eprintln!("skipped {test}: {missing}");
+        fixture::skip(test, fixture::Missing::Setup, missing);
         return;
     }
     let node = Node::up(test);

@@ -85,7 +85,7 @@ async fn sweep(agent: &Agent, dir: &Path) {
 fn a_private_image_is_pulled_as_who_the_pod_names() {
     let test = "registry::a_private_image_is_pulled_as_who_the_pod_names";
     let Some(program) = program() else {
-        return eprintln!("skipped {test}: needs docker-registry");
+        return fixture::skip(test, fixture::Missing::Setup, "needs docker-registry");
     };
     node::inside(test, async move {
         let dir = tempfile::tempdir().unwrap();

@@ -185,7 +185,11 @@ fn log(w: &World, node: u8) -> String {
 fn machines_are_replaced_one_after_the_other_while_the_cluster_works() {
     let test = "machines_are_replaced_one_after_the_other_while_the_cluster_works";
     let Some(program) = env::var_os(EARLIER).map(PathBuf::from) else {
-        return eprintln!("skipped {test}: {EARLIER} names no program of an earlier release");
+        return fixture::skip(
+            test,
+            fixture::Missing::Optional,
+            format!("{EARLIER} names no program of an earlier release"),
+        );
     };
     let Some(w) = World::up(test, 3) else { return };
     earlier(&w, &program);

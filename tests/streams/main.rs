@@ -38,7 +38,7 @@ fn shell(name: &str, script: &str) -> Value {
 /// Starts servers on both nodes, and an agent on the first; kubectl uses the server of the second.
 fn begin(test: &str) -> Option<(World, Kubectl)> {
     if let Some(missing) = kubectl::missing() {
-        eprintln!("skipped {test}: {missing}");
+        fixture::skip(test, fixture::Missing::Setup, missing);
         return None;
     }
     let w = World::up(test, 2)?;

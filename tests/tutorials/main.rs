@@ -106,7 +106,7 @@ impl Drop for Desk {
 fn what_articles_print_can_be_typed() {
     let test = "what_articles_print_can_be_typed";
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        eprintln!("skipped {test}: needs kubectl");
+        fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
         return;
     }
     node::inside(test, async {

@@ -303,7 +303,11 @@ mod tests {
             let made = works(Command::new(make[0]).args(&make[1..]).arg(&image))
                 && works(Command::new("mount").args(["-o", "loop,prjquota"]).args([&image, &at]));
             if !made {
-                eprintln!("skipped: needs root, {} and a kernel with project quotas", make[0]);
+                fixture::skip(
+                    &fixture::test_name(),
+                    fixture::Missing::Optional,
+                    format!("needs root, {} and a kernel with project quotas", make[0]),
+                );
                 continue;
             }
             let outcome = std::panic::catch_unwind(|| holds_sizes(&at.join("volumes")));
@@ -355,7 +359,7 @@ mod tests {
         fs::write(deep.join("f"), "1").unwrap();
         fs::set_permissions(deep.join("f"), fs::Permissions::from_mode(0o600)).unwrap();
         if lchown(dir.path(), None, Some(7)).is_err() {
-            return eprintln!("skipped: needs root");
+            return fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
         }
         give_to_group(dir.path(), 2000, false).unwrap();
         let facts = |path: &Path| fs::metadata(path).map(|m| (m.gid(), m.mode() & 0o7777)).unwrap();

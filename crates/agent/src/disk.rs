@@ -530,7 +530,7 @@ mod tests {
         let probe = dir.path().join("probe");
         fs::write(&probe, "").unwrap();
         if chown(&probe, Some(7), Some(7)).is_err() {
-            return eprintln!("skipped: needs root");
+            return fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
         }
         let facts = |path: &Path| {
             let meta = fs::metadata(path).unwrap();

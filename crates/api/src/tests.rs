@@ -748,7 +748,11 @@ pub(crate) fn promtool(arguments: &[&str], input: &str) {
     let mut child = match started {
         Ok(child) => child,
         Err(e) => {
-            eprintln!("skipped: promtool (Debian package prometheus) does not start: {e}");
+            fixture::skip(
+                &fixture::test_name(),
+                fixture::Missing::Setup,
+                format!("promtool (Debian package prometheus) does not start: {e}"),
+            );
             return;
         }
     };

@@ -111,7 +111,13 @@ fn of_a_file_that_is_sealed_whole_the_values_stay_sealed() {
 /// plain text.
 #[test]
 fn only_secrets_and_configmaps_may_be_sealed_whole() {
-    let Some(program) = sops() else { return println!("skipped: no sops to seal with") };
+    let Some(program) = sops() else {
+        return fixture::skip(
+            &fixture::test_name(),
+            fixture::Missing::Setup,
+            "no sops to seal with",
+        );
+    };
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.yaml");
     let sealed = |text: &str| {
@@ -423,7 +429,11 @@ fn round(name: &str, rule: &Rule, only_encrypted: bool) {
     assert!(!sealed.contains("hunter1"), "a comment shows what was sealed: {sealed}");
     assert!(seal(&sealed, &order).unwrap_err().to_string().contains("sealed already"));
     let Some(program) = sops() else {
-        println!("skipped: no sops to open {name} with");
+        fixture::skip(
+            &fixture::test_name(),
+            fixture::Missing::Setup,
+            format!("no sops to open {name} with"),
+        );
         return;
     };
     let dir = tempfile::tempdir().unwrap();
@@ -454,7 +464,13 @@ fn what_is_sealed_here_is_opened_by_sops() {
 /// Opens files of the installed SOPS.
 #[test]
 fn what_sops_seals_now_is_opened_here() {
-    let Some(program) = sops() else { return println!("skipped: no sops to seal with") };
+    let Some(program) = sops() else {
+        return fixture::skip(
+            &fixture::test_name(),
+            fixture::Missing::Setup,
+            "no sops to seal with",
+        );
+    };
     let recipient = keys("key.txt").recipients().join(",");
     for name in ["secret.yaml", "several.yaml", "secret.json"] {
         let path = path_of(&format!("plain/{name}"));

@@ -112,7 +112,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
         return;
     }
     if Command::new("dockerd").arg("--version").output().is_err() {
-        eprintln!("skipped: needs dockerd");
+        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs dockerd");
         return;
     }
     let cluster = Cluster::up(2);

@@ -50,7 +50,7 @@ pub(super) fn may_run() -> bool {
     } else {
         return true;
     };
-    eprintln!("skipped: {why}");
+    fixture::skip(&fixture::test_name(), fixture::Missing::Setup, why);
     false
 }
 

@@ -388,7 +388,7 @@ async fn udp_clients_follow_the_endpoints() {
     }
     let lab = Lab::new();
     if std::process::Command::new("conntrack").arg("-V").output().is_err() {
-        eprintln!("skipped: needs conntrack");
+        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs conntrack");
         return;
     }
     lab.serve_udp("p1", 5353);

@@ -305,7 +305,11 @@ async fn a_full_table_of_connections_is_named_until_it_has_room() {
     reaches(&proxies[0], direct.clone()).await;
     let limit = inside(&fabric.path("n1"), TableSize::read).unwrap().limit;
     if !(1..=ENTRIES_MAX).contains(&limit) {
-        return eprintln!("skipped: this machine tracks too many connections to fill its table");
+        return fixture::skip(
+            &fixture::test_name(),
+            fixture::Missing::Optional,
+            "this machine tracks too many connections to fill its table",
+        );
     }
     fabric.run("n1", "sysctl -qw net.netfilter.nf_conntrack_udp_timeout=300");
     inside(&fabric.path("n1"), || {

@@ -26,7 +26,11 @@ impl Sshd {
     /// Starts a server with its keys in `dir`; `None`, with a printed reason, without sshd.
     pub(super) fn start(dir: &Path) -> Option<Self> {
         if !Path::new("/usr/sbin/sshd").exists() {
-            println!("skipped: /usr/sbin/sshd is not installed (apt-get install openssh-server)");
+            fixture::skip(
+                &fixture::test_name(),
+                fixture::Missing::Setup,
+                "/usr/sbin/sshd is not installed (apt-get install openssh-server)",
+            );
             return None;
         }
         for key in ["host", "host-other", "client", "client-other"] {

@@ -114,7 +114,7 @@ async fn a_request_that_reached_a_pod_is_not_sent_again() {
 #[tokio::test]
 async fn clients_of_ipv6_are_answered_in_a_cluster_with_ipv6() {
     let Ok(free) = TcpListener::bind("[::]:0").await else {
-        return eprintln!("skipped: needs IPv6");
+        return fixture::skip(&fixture::test_name(), fixture::Missing::Optional, "needs IPv6");
     };
     let port = free.local_addr().unwrap().port();
     drop(free);
