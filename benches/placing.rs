@@ -172,6 +172,7 @@ impl Log {
                 leads_since: NOW,
                 steps: mainstay::model::ClockSteps::NONE,
                 timing: &timing,
+                free_bytes: u64::MAX,
                 root_ca: "",
                 servers: &[],
                 survivors: &survivors,

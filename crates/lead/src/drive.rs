@@ -10,15 +10,15 @@ use std::{
 use k8s_openapi::api::core::v1::Node;
 use model::{ClockWatch, Clocks, GroupKind, NodeName, Timestamp};
 use plan::{
-    Agenda, ENTRY_COMMANDS_MAX, Inputs, Pool, Proposal, Timing,
+    Agenda, Inputs, Pool, Proposal, Timing,
     survivors::{SettledView, Survivors},
 };
-use state::{Command, Outcome, Refusal, View};
+use state::{Command, Outcome, Quota, Refusal, View};
 
-use super::agents::Agents;
+use super::{agents::Agents, oversized::OversizedPlans};
 
-/// The inputs of controllers that stay the same while a server runs.
-#[derive(Clone, Debug, Default)]
+/// The inputs of controllers that come from the configuration and the keys.
+#[derive(Clone, Debug)]
 pub struct DriverConfig {
     /// The times that an administrator may change.
     pub timing: Timing,
@@ -26,6 +26,19 @@ pub struct DriverConfig {
     pub pool: Pool,
     /// The PEM certificates with which pods verify the cluster's API.
     pub root_ca: String,
+    /// The size of State at which workloads stop adding pods.
+    pub quota: Quota,
+}
+
+impl Default for DriverConfig {
+    fn default() -> Self {
+        Self {
+            timing: Timing::default(),
+            pool: Pool::default(),
+            root_ca: String::new(),
+            quota: Quota::of_mebibytes(Quota::MEBIBYTES),
+        }
+    }
 }
 
 /// The servers as the leader sees them. They are not in State.
@@ -48,6 +61,7 @@ pub struct Driver {
     addresses: Vec<SocketAddr>,
     survivors: Arc<Survivors>,
     clock: ClockWatch,
+    oversized: OversizedPlans,
 }
 
 /// A command of a controller that State refused.
@@ -72,6 +86,7 @@ impl Driver {
             addresses: Vec::new(),
             survivors: Arc::default(),
             clock,
+            oversized: OversizedPlans::default(),
         }
     }
 
@@ -80,9 +95,9 @@ impl Driver {
         Self { agenda: Agenda::default(), ..self.clone() }
     }
 
-    /// The plans that are due, each with commands; none while the controllers rest. [`entries`] of
-    /// them must be proposed before the next call, and [`ended`](Self::ended) or
-    /// [`failed`](Self::failed) called.
+    /// The plans that are due, each with commands; none while the controllers rest. Before the next
+    /// call they must pass [`fitting`](Self::fitting) and be proposed, and [`ended`](Self::ended)
+    /// or [`failed`](Self::failed) must be called.
     pub fn next(
         &mut self,
         view: &View,
@@ -98,7 +113,7 @@ impl Driver {
         self.addresses = servers.addresses;
         self.survivors.clone_from(agents.survivors());
         let (last_heard, unheard) = self.last_heard(view, agents, servers.last_heard, clocks);
-        let DriverConfig { timing, pool, root_ca } = &*self.config;
+        let DriverConfig { timing, pool, root_ca, quota } = &*self.config;
         let inputs = Inputs {
             now: clocks.now,
             leads_since: clocks.time_at(self.start),
@@ -106,6 +121,7 @@ impl Driver {
             last_heard: &last_heard,
             unheard: &unheard,
             timing,
+            free_bytes: quota.bytes.saturating_sub(view.bytes()),
             root_ca,
             servers: &self.addresses,
             survivors: &self.survivors,
@@ -114,6 +130,29 @@ impl Driver {
         let mut planned = self.agenda.round(view, &inputs);
         planned.retain(|proposal| !proposal.commands.is_empty());
         planned
+    }
+
+    /// The plans without the commands that no log entry can hold. The object of such a command gets
+    /// a condition and an event instead, and is planned again some seconds later.
+    pub fn fitting(
+        &mut self,
+        view: &View,
+        mut planned: Vec<Proposal>,
+        clocks: Clocks,
+    ) -> Vec<Proposal> {
+        self.oversized.expire(clocks.uptime);
+        for proposal in &mut planned {
+            if self.oversized.replace(view, proposal, clocks) {
+                self.put_off(proposal, clocks.now);
+            }
+        }
+        planned.retain(|proposal| !proposal.commands.is_empty());
+        planned
+    }
+
+    /// The number of objects whose next step is too large for a log entry.
+    pub fn oversized_objects(&self) -> usize {
+        self.oversized.count()
     }
 
     /// The time at which each node was last heard. A node that this leader has not heard yet counts
@@ -185,11 +224,4 @@ impl Driver {
     pub fn put_off(&mut self, proposal: &Proposal, now: Timestamp) {
         self.agenda.refused(proposal, now);
     }
-}
-
-/// The commands of plans, in as few entries as their size allows.
-pub fn entries(planned: &[Proposal]) -> Vec<Vec<Command>> {
-    let commands: Vec<&Command> = planned.iter().flat_map(|p| &p.commands).collect();
-    let entries = commands.chunks(ENTRY_COMMANDS_MAX);
-    entries.map(|entry| entry.iter().copied().cloned().collect()).collect()
 }

@@ -6,7 +6,7 @@ use model::{Key, Revision, Timestamp};
 use schedule::Cluster;
 use state::{Command, View};
 
-use super::{CONTROLLERS, Inputs, Note, cluster::scheduler};
+use super::{CONTROLLERS, Inputs, Note, cluster::scheduler, size};
 
 /// Seconds until an object is planned again after its command was refused, when nothing changes
 /// meanwhile: long enough not to fill the log with refusals, short enough for a user who frees an
@@ -18,6 +18,9 @@ const RETRY_SECONDS: i64 = 5;
 /// also stay well below the size of the history, or the next round would have to plan all objects
 /// again.
 pub(super) const ROUND_COMMANDS_MAX: usize = 1024;
+
+/// A round whose operations have this many bytes is full too, which bounds its memory.
+const ROUND_BYTES_MAX: usize = 16 << 20;
 
 /// The plan of one controller for one object.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,17 +62,23 @@ impl Agenda {
         due.append(&mut self.waiting);
         self.seen = Some(view.revision());
         self.cluster.follow(view);
-        let (mut planned, mut commands) = (Vec::new(), 0);
+        let (mut planned, mut commands, mut bytes) = (Vec::new(), 0, 0);
+        let mut inputs = inputs.clone();
         while commands < ROUND_COMMANDS_MAX
+            && bytes < ROUND_BYTES_MAX
             && let Some((index, key)) = due.pop_first()
         {
             let controller = &CONTROLLERS[index];
             let plan = match controller.name {
-                scheduler::NAME => scheduler::plan_on(&mut self.cluster, view, inputs),
-                _ => (controller.plan)(view, &key, inputs),
+                scheduler::NAME => scheduler::plan_on(&mut self.cluster, view, &inputs),
+                _ => (controller.plan)(view, &key, &inputs),
             };
             self.wakes.set((index, key.clone()), plan.wake_at);
             commands += plan.commands.len();
+            bytes += size::ops_of(&plan.commands).map(size::op_bytes).sum::<usize>();
+            // The View does not show what earlier plans of this round add.
+            let added: usize = size::ops_of(&plan.commands).map(size::added_bytes).sum();
+            inputs.free_bytes = inputs.free_bytes.saturating_sub(added as u64);
             if !plan.commands.is_empty() || !plan.notes.is_empty() {
                 let (commands, notes) = (plan.commands, plan.notes);
                 planned.push(Proposal { controller: controller.name, key, commands, notes });

@@ -10,7 +10,7 @@ use model::{Key, Object, Timestamp, fnv1a, fnv1a_from, name_suffix};
 use serde::Serialize;
 use state::{Command, Expect, NewEvent, Op, Part, View};
 
-use super::Plan;
+use super::{Plan, size};
 
 /// Longest prefix of a generated name, so that prefix and suffix fit 63 characters.
 pub(super) const PREFIX_MAX: usize = 58;
@@ -20,9 +20,43 @@ pub(super) const PREFIX_MAX: usize = 58;
 pub(super) struct Batch {
     ops: Vec<Op>,
     put: BTreeSet<Key>,
+    /// The approximate size of the operations in the log.
+    bytes: usize,
+    /// The approximate size of what they add to State.
+    added_bytes: usize,
+    /// The bytes below the storage quota before this step; `None` for a step that creates no pods.
+    free_bytes: Option<u64>,
 }
 
 impl Batch {
+    /// An empty step that may add this many bytes until State reaches the storage quota.
+    pub(super) fn with_free_bytes(free_bytes: u64) -> Self {
+        Self { free_bytes: Some(free_bytes), ..Self::default() }
+    }
+
+    /// Whether further objects must wait for the next step, so that this one fits in a log entry.
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= size::STEP_BYTES_MAX
+    }
+
+    /// Whether State has reached the storage quota once this step is applied.
+    pub(super) fn reaches_quota(&self) -> bool {
+        self.free_bytes.is_some_and(|free| self.added_bytes as u64 >= free)
+    }
+
+    /// Whether the step creates an object of this kind.
+    pub(super) fn creates<T: Resource>(&self) -> bool {
+        self.ops.iter().any(|op| {
+            matches!(op, Op::Put { object, expect: Expect::Absent, .. } if object.key().is::<T>())
+        })
+    }
+
+    fn add(&mut self, op: Op) {
+        self.bytes += size::op_bytes(&op);
+        self.added_bytes += size::added_bytes(&op);
+        self.ops.push(op);
+    }
+
     /// Stores a new object with the initial status of its kind.
     pub(super) fn create<T>(&mut self, typed: &T)
     where
@@ -79,7 +113,7 @@ impl Batch {
         let first = self.put.insert(object.key().clone());
         debug_assert!(first || part == Part::Status, "a proposer merges only with what is stored");
         let expect = if first { expect } else { Expect::Any };
-        self.ops.push(Op::Put { object, expect, part });
+        self.add(Op::Put { object, expect, part });
     }
 
     /// Deletes an object after its own grace period.
@@ -90,7 +124,7 @@ impl Batch {
     /// Deletes an object after `grace_seconds`, or else after its own grace period.
     pub(super) fn delete_after(&mut self, live: &Object, grace_seconds: Option<i64>) {
         let (key, uid) = (live.key().clone(), live.uid().to_owned());
-        self.ops.push(Op::Delete { key, uid, grace_seconds });
+        self.add(Op::Delete { key, uid, grace_seconds });
     }
 
     /// Records an event for users.
@@ -116,7 +150,7 @@ impl Batch {
 
     /// Records an event that the caller has made.
     pub(super) fn tell(&mut self, event: NewEvent) {
-        self.ops.push(Op::Event(event));
+        self.add(Op::Event(event));
     }
 
     /// One command with all operations; empty without operations.

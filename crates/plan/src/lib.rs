@@ -30,7 +30,9 @@ mod agenda;
 mod batch;
 mod condition;
 mod order;
+pub mod oversized;
 pub mod pods;
+mod size;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +41,7 @@ pub use delivery::forecast::{Forecast, forecast};
 pub use delivery::notices::{Hearer, notices};
 pub use delivery::rollback::{Rollback, rollback};
 pub use network::{acme, load_balancer::clashes, pool::Pool};
+pub use size::chunks_by_bytes;
 pub use workloads::autoscaler;
 
 /// The inputs of a controller in addition to the View.
@@ -60,6 +63,8 @@ pub struct Inputs<'a> {
     pub unheard: &'a BTreeSet<NodeName>,
     /// The times that an administrator may change.
     pub timing: &'a Timing,
+    /// The bytes that State may grow until it reaches the storage quota.
+    pub free_bytes: u64,
     /// The PEM certificates with which pods verify the cluster's API; empty when none exist.
     pub root_ca: &'a str,
     /// The addresses of the servers; empty when nothing in the cluster can reach a server.
@@ -162,8 +167,8 @@ pub struct Controller {
     pub plan: fn(&View, &Key, &Inputs<'_>) -> Plan,
 }
 
-/// Most commands of one log entry: a pod with its owner's labels and template has about 4 KiB, and
-/// an entry may have 1 MiB.
+/// Most commands of one log entry, however small: an entry is repeated as a whole when one of its
+/// objects has changed meanwhile.
 pub const ENTRY_COMMANDS_MAX: usize = 64;
 
 /// Every controller, in the order in which a round plans them.

@@ -154,7 +154,7 @@ impl World {
             Reply::Nothing => {}
             Reply::Send(answer) => self.send_to_agent(name, session, answer),
             Reply::Propose(command) => {
-                if self.propose(vec![command]).is_err() {
+                if self.propose(lead::split_report(command)).is_err() {
                     self.end_session(name, session);
                 }
             }

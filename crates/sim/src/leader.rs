@@ -145,9 +145,26 @@ impl World {
         }
     }
 
+    /// Proposes commands in one entry if they fit, as `server::Store` does.
+    pub(super) fn propose(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
+        if commands.len() > 1 && !lead::fit_in_entry(&commands) {
+            return self.propose_split(commands);
+        }
+        self.propose_entry(commands)
+    }
+
+    /// Proposes commands in as many entries as they need.
+    fn propose_split(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
+        let mut outcomes = Vec::new();
+        for entry in lead::entries(commands) {
+            outcomes.extend(self.propose_entry(entry)?);
+        }
+        Ok(outcomes)
+    }
+
     /// Proposes commands in one entry, and again when that is outdated. With chaos, some are merged
     /// with a View that lacks the last entry.
-    pub(super) fn propose(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
+    fn propose_entry(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
         let mut draft = Draft::new(commands);
         let mut may_race = self.chaos;
         loop {
@@ -171,7 +188,7 @@ impl World {
         let before = self.view().ok_or(NotLeader)?;
         let (slow, rng) = (self.chaos, &mut self.rng);
         let mut late = || slow && rng.random_ratio(1, 4);
-        let outcomes = self.log.propose(&entry, &mut late)?;
+        let outcomes = self.log.propose(&entry, &mut late).inspect_err(|_| self.examine_log())?;
         if let Some(after) = self.view() {
             self.observe(&before, &after);
         }
@@ -241,6 +258,7 @@ impl World {
         }
         leading.drive_at = None;
         let planned = leading.driver.next(&view, &leading.agents, facts, clocks);
+        let planned = leading.driver.fitting(&view, planned, clocks);
         if planned.is_empty() {
             self.rest(&view);
             return;
@@ -253,10 +271,10 @@ impl World {
             self.fail(format!("planning does not come to rest: {who:?}"));
             return;
         }
-        let entries = lead::entries(&planned).into_iter();
-        let outcomes: Result<Vec<_>, _> = entries.map(|entry| self.propose(entry)).collect();
+        let outcomes =
+            self.propose_split(planned.iter().flat_map(|p| p.commands.clone()).collect());
         let Some(leading) = &mut self.leading else { return };
-        let Ok(outcomes) = outcomes.map(|all| all.concat()) else {
+        let Ok(outcomes) = outcomes else {
             leading.driver.failed(&planned, clocks.now);
             return self.drive_by(now + ROUND);
         };

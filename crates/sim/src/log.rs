@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{ClockWatch, RequestId, Timestamp, fnv1a, fnv1a_from};
 use state::{
-    Draft, Entry, LOG_VERSION, OutboxItem, Outcome, Severity, State, View, Violation, check,
-    check_step,
+    Draft, ENTRY_BYTES_MAX, Entry, LOG_VERSION, OutboxItem, Outcome, Severity, State, View,
+    Violation, check, check_step,
 };
 
 use super::defect::Defect;
@@ -69,6 +69,10 @@ impl Server {
     fn has_room(&self) -> bool {
         self.up && self.disk != Disk::Full
     }
+}
+
+fn encoded(entry: &Entry) -> Vec<u8> {
+    serde_json::to_vec(entry).unwrap_or_else(|e| panic!("{entry:?}: {e}"))
 }
 
 /// There is no leader, or the leader has no majority.
@@ -199,7 +203,12 @@ impl Log {
         let view = if is_raced { &self.previous } else { self.servers[leader].state.view() };
         // Every second entry is written as if a server of an older release were among the members.
         let format = [LOG_VERSION, 1, LOG_VERSION, 2][(id.0 % 4) as usize];
-        Ok(draft.entry(view, id, at, format))
+        let entry = draft.entry(view, id, at, format);
+        // As in `server::Store`: an entry that merging has made too large is written unmerged.
+        if encoded(&entry).len() > ENTRY_BYTES_MAX {
+            return Ok(draft.entry(view, id, at, 1));
+        }
+        Ok(entry)
     }
 
     /// Appends an entry and applies it on the leader. `late` selects followers that store the entry
@@ -211,7 +220,12 @@ impl Log {
     ) -> Result<Vec<Outcome>, NotLeader> {
         let leader = self.leader.filter(|_| self.can_write()).ok_or(NotLeader)?;
         self.previous = self.servers[leader].state.view().clone();
-        let bytes = serde_json::to_vec(entry).unwrap_or_else(|e| panic!("{entry:?}: {e}"));
+        let bytes = encoded(entry);
+        if bytes.len() > ENTRY_BYTES_MAX {
+            let text = format!("an entry of {} bytes exceeds {ENTRY_BYTES_MAX}", bytes.len());
+            self.broken.get_or_insert(text);
+            return Err(NotLeader);
+        }
         match serde_json::from_slice(&bytes) {
             Ok(entry) => self.entries.push(entry),
             Err(error) => {

@@ -41,7 +41,7 @@ fn metadata(name: &str) -> Value {
 /// Words: `kind`, `image`, `replicas`, `strategy`, `surge`, `unavailable`, `min-ready`, `deadline`,
 /// `history`, `paused`, `cpu`, `memory`, `grace`, `select=label:value`, `tolerate=key[:seconds]`,
 /// `spread`, `apart`, `config=name`, `probe=no`, `liveness`, `wave`, `after`, `class`, `claim`; for
-/// a StatefulSet also `partition`, `policy`, `volume=name`.
+/// a large template `pad=bytes`; for a StatefulSet also `partition`, `policy`, `volume=name`.
 pub(super) fn deployment(name: &str, words: &Words) -> Value {
     let (_, app) = split(name);
     let kind = words.get("kind").map_or("Deployment", String::as_str);
@@ -122,6 +122,9 @@ fn pod_spec(app: &str, words: &Words) -> Value {
         if let Some(amount) = words.get(resource) {
             container["resources"]["requests"][resource] = amount.as_str().into();
         }
+    }
+    if let Some(bytes) = words.get("pad").and_then(|bytes| bytes.parse().ok()) {
+        container["env"] = json!([{ "name": "PADDING", "value": "x".repeat(bytes) }]);
     }
     if let Some(config) = words.get("config") {
         container["envFrom"] = json!([{ "configMapRef": { "name": config } }]);

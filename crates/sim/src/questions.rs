@@ -34,6 +34,10 @@ impl Stage {
         Ok(match (verb, rest) {
             ("status", []) => status(view),
             ("pods", []) => self.pods(view),
+            ("count", [kind]) => {
+                let count = view.of_kind(&model::GroupKind::new("", kind), None).count();
+                format!("{count}\n")
+            }
             ("services", []) => services(view),
             ("history", []) => history(view),
             ("nodes?", []) => nodes(view),

@@ -33,6 +33,9 @@ const FAULT_PAUSES_MAX: f64 = 17.5;
 /// The number of people with kubectl.
 const CLIENTS: usize = 3;
 
+/// One of so many commits has workloads whose rounds exceed a log entry.
+const LARGE_EVERY: u64 = 101;
+
 /// The workloads that random commits change.
 const NAMES: [&str; 7] = ["web", "api", "shop/web", "cart", "mail", "db", "log"];
 
@@ -159,6 +162,7 @@ struct RandomRun {
     faults: u32,
     servers: u64,
     nodes: u64,
+    seed: u64,
     /// Whether the run is one of very many: its cluster and its commits are small.
     is_short: bool,
 }
@@ -173,7 +177,8 @@ impl RandomRun {
         stage.world.story.is_muted = true;
         let (script, ends) = (Vec::new(), BTreeMap::new());
         let (commits, faults) = (0, 0);
-        let mut run = Self { rng, stage, script, ends, commits, faults, servers, nodes, is_short };
+        let mut run =
+            Self { rng, stage, script, ends, commits, faults, servers, nodes, seed, is_short };
         run.perform(format!("chaos {seed}"));
         run.perform("chat".to_owned());
         run.perform(format!("servers {servers}"));
@@ -259,6 +264,9 @@ impl RandomRun {
         let more = if self.is_short { 0 } else { self.draw(2) };
         for _ in 0..=more {
             self.edit();
+        }
+        if self.seed.wrapping_add(self.commits.into()).is_multiple_of(LARGE_EVERY) {
+            self.perform("deploy-many large 4 replicas=2 grace=1 pad=140000".to_owned());
         }
         match choice {
             // State refuses a negative number.

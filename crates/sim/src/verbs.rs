@@ -75,6 +75,9 @@ impl Stage {
             ("servers", [count]) => self.world.add_servers(parse(count)?),
             ("nodes", rest) => self.nodes(rest)?,
             ("deploy", [name, words @ ..]) => self.deploy(name, words),
+            ("deploy-many", [prefix, count, words @ ..]) => {
+                (0..parse::<u32>(count)?).for_each(|n| self.deploy(&format!("{prefix}{n}"), words));
+            }
             ("service", [name, words @ ..]) => {
                 let value = manifest::service(name, &manifest::words(words));
                 self.put(&format!("{name}-service.yaml"), &value);

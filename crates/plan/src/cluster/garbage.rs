@@ -15,12 +15,11 @@ use model::{GroupKind, Key, Object};
 use serde_json::Value;
 use state::{Change, Command, Expect, Op, Part, View};
 
-use crate::{Controller, Inputs, Plan};
+use crate::{Controller, Inputs, Plan, size};
 
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
-/// Most changes of one step; the next step makes further ones. An object has some 4 KiB, and a log
-/// entry may have 1 MiB.
+/// Most dependents that one step changes; the next step changes further ones.
 const BATCH_MAX: usize = 100;
 
 /// Handles objects that have owners, and owners that wait for their dependents.
@@ -161,8 +160,7 @@ fn forget(object: &Object, uids: &[&str]) -> Option<Op> {
 /// blocks it.
 fn finish_foreground(view: &View, owner: &Object) -> Vec<Op> {
     let going = owned(view, owner).filter(|o| !o.is_terminating());
-    let ops: Vec<Op> =
-        going.flat_map(|object| leave(view, owner, object)).take(BATCH_MAX).collect();
+    let ops = first_step(going.map(|object| leave(view, owner, object)));
     if !ops.is_empty() {
         return ops;
     }
@@ -189,10 +187,17 @@ fn leave(view: &View, owner: &Object, object: &Object) -> Vec<Op> {
     wait.into_iter().chain([delete(object)]).collect()
 }
 
+/// The operations for as many dependents as fit in one step.
+fn first_step(by_dependent: impl Iterator<Item = Vec<Op>>) -> Vec<Op> {
+    let changes = by_dependent.filter(|ops| !ops.is_empty()).take(BATCH_MAX);
+    let bytes = |ops: &Vec<Op>| ops.iter().map(size::op_bytes).sum();
+    size::chunks_by_bytes(changes, size::STEP_BYTES_MAX, bytes).next().unwrap_or_default().concat()
+}
+
 /// Removes an owner from the references of its dependents, then removes its finalizer.
 fn release(view: &View, owner: &Object) -> Vec<Op> {
     let owned = owned(view, owner);
-    let ops: Vec<Op> = owned.filter_map(|o| forget(o, &[owner.uid()])).take(BATCH_MAX).collect();
+    let ops = first_step(owned.map(|o| forget(o, &[owner.uid()]).into_iter().collect()));
     match ops.is_empty() {
         true => put(owner, |value| drop_finalizer(value, ORPHAN)).into_iter().collect(),
         false => ops,

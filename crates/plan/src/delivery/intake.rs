@@ -479,22 +479,20 @@ fn adopt(
     let head = view.head_of(source).map(|h| h.commit.clone());
     let chunks = chunks(changed);
     let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
-    let adopt = |(i, upserts): (usize, Vec<DesiredObject>)| {
-        Command::Adopt(Box::new(Adopt {
-            source: source.into(),
-            commit: candidate.commit.clone(),
-            base: head.clone(),
-            record: record.clone(),
-            git_source: source_object.cloned(),
-            upserts,
-            deletes: if i == 0 { candidate.deletes.clone() } else { Vec::new() },
-            left: if i == 0 { candidate.left.clone() } else { Vec::new() },
-            part: u32::try_from(i).unwrap_or(u32::MAX),
-            parts,
-            merged: None,
-        }))
+    let adopt = |(i, upserts): (usize, Vec<DesiredObject>)| Adopt {
+        source: source.into(),
+        commit: candidate.commit.clone(),
+        base: head.clone(),
+        record: record.clone(),
+        git_source: source_object.cloned(),
+        upserts,
+        deletes: if i == 0 { candidate.deletes.clone() } else { Vec::new() },
+        left: if i == 0 { candidate.left.clone() } else { Vec::new() },
+        part: u32::try_from(i).unwrap_or(u32::MAX),
+        parts,
+        merged: None,
     };
-    chunks.into_iter().enumerate().map(adopt).collect()
+    super::removal_parts::split_removals(chunks.into_iter().enumerate().map(adopt).collect())
 }
 
 /// The commands that record why a commit was refused; they change none of its objects.

@@ -32,6 +32,7 @@ pub(super) mod health;
 pub(super) mod hook;
 pub(super) mod hopeless;
 pub(super) mod notices;
+mod removal_parts;
 pub(super) mod rollback;
 
 /// The key of a commit's object.

@@ -30,8 +30,9 @@ pub const UNITS_MAX: usize = 2_000;
 /// to them.
 const FINALIZER: &str = "mainstay.io/unit";
 
-/// Most objects that one log entry deletes: a key has some 100 bytes, and an entry may have 1 MiB.
-const DELETES_MAX: usize = 2_000;
+/// Most objects that one log entry deletes: the longest key has 750 bytes, and an entry may have
+/// 1 MiB.
+const DELETES_MAX: usize = 1_000;
 
 /// Updates the specs of units to those that their source sets.
 pub(crate) const CONTROLLER: Controller =
@@ -175,9 +176,7 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
         }
         wanted.insert(name);
     }
-    planned
-        .commands
-        .extend(batch.chunks(crate::ENTRY_COMMANDS_MAX).map(|ops| Command::Write(ops.to_vec())));
+    planned.commands.extend(crate::size::steps(batch).map(Command::Write));
     let mut gone = Vec::new();
     for (unit, _) in of(view, source).filter(|(unit, _)| !wanted.contains(unit.key().name.as_str()))
     {

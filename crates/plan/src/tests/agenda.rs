@@ -20,6 +20,7 @@ fn a_round_costs_what_changed() {
         leads_since: Timestamp(0),
         steps: model::ClockSteps::NONE,
         timing: &timing,
+        free_bytes: u64::MAX,
         root_ca: "",
         servers: &[],
         survivors: &survivors,

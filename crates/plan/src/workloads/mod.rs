@@ -19,6 +19,7 @@ pub(super) mod owners;
 pub(super) mod replica_set;
 pub(super) mod revisions;
 pub(super) mod stateful_set;
+mod storage_quota;
 
 /// The annotation with the number of a rollout.
 pub(crate) const REVISION: &str = "deployment.kubernetes.io/revision";

@@ -10,16 +10,14 @@ use k8s_openapi::{
 use model::{GroupKind, Key, Object};
 use policy::{Attempt, Ledger, Refusal};
 use serde::Serialize;
-use state::{ENTRY_BYTES_MAX, View};
+use state::View;
 
+use super::storage_quota;
 use crate::batch::{Batch, controlled_by, fresh_name, object};
 
 /// Most pods that one step creates or deletes, as in Kubernetes; the next step handles further
 /// ones.
 pub(super) const BURST_MAX: usize = 500;
-/// Most bytes of new pods in one step. The rest of the log entry has room for their events and
-/// default values.
-const BURST_BYTES_MAX: usize = ENTRY_BYTES_MAX / 4;
 
 /// The number of created pods, and the reason why further ones were refused.
 #[derive(Debug, Default)]
@@ -40,11 +38,13 @@ pub(super) fn make<W>(
     pod: impl Fn(&W, &str, &str) -> Pod,
     batch: &mut Batch,
 ) -> CreationResult {
-    let fit = (BURST_BYTES_MAX / owner.bytes().len().max(1)).max(1);
     let key = Key::of::<Pod>(&owner.key().namespace, "");
     let (mut ledger, mut made) = (Ledger::new(view), CreationResult::default());
     let (mut taken, mut nth) = (BTreeSet::new(), 0);
-    for one in wanted.into_iter().take(BURST_MAX.min(fit)) {
+    for one in wanted.into_iter().take(BURST_MAX) {
+        if batch.is_full() {
+            break;
+        }
         let prefix = prefix(&one);
         let name = loop {
             let name = fresh_name(view, &key, owner, &prefix, nth);
@@ -53,7 +53,8 @@ pub(super) fn make<W>(
                 break name;
             }
         };
-        match admitted(view, &pod(&one, &prefix, &name), &mut ledger) {
+        let allowed = storage_quota::check(view, owner, &name, batch);
+        match allowed.and_then(|()| admitted(view, &pod(&one, &prefix, &name), &mut ledger)) {
             Ok(object) => batch.put_new(object),
             Err(refused) => {
                 made.refused = Some(refused);

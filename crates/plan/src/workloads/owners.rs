@@ -55,12 +55,15 @@ where
         + 'static,
 {
     let Ok(selector) = Selector::from_label_selector(selector) else { return Vec::new() };
+    // A full step creates no pods, so the rest of them can be claimed by the next one. Other kinds
+    // are few, and their owners must see all of them.
+    let must_wait = |batch: &Batch| T::KIND == "Pod" && batch.is_full();
     let mut claimed = Vec::new();
     for object in view.owned_by(owner.uid()) {
         let Some(typed) = object.view::<T>() else { continue };
         if selector.matches(object.meta().labels.as_ref()) && can_be(object) {
             claimed.push((object, typed.clone()));
-        } else if !owner.is_terminating() {
+        } else if !owner.is_terminating() && !must_wait(batch) {
             let mut released = typed.clone();
             let owners = released.metadata_mut().owner_references.get_or_insert_default();
             owners.retain(|o| o.uid != owner.uid());
@@ -72,7 +75,7 @@ where
     }
     for object in view.orphans(&GroupKind::of::<T>(), &owner.key().namespace) {
         let wanted = !object.is_terminating() && selector.matches(object.meta().labels.as_ref());
-        let wanted = wanted && can_be(object);
+        let wanted = wanted && can_be(object) && !must_wait(batch);
         if let (true, Some(typed)) = (wanted, object.view::<T>()) {
             let mut adopted = typed.clone();
             let owners = adopted.metadata_mut().owner_references.get_or_insert_default();

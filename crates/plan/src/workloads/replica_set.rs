@@ -152,7 +152,7 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     let Some(typed) = object.view::<T>() else { return Plan::default() };
     let set = typed.as_set();
     let set = set.as_ref();
-    let mut batch = Batch::default();
+    let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let claimed = owners::claim::<Pod>(view, object, &set.spec.selector, &mut batch);
     let terminating = claimed.iter().filter(|(o, p)| o.is_terminating() && !pods::is_over(p));
     let terminating = count(terminating.count());
@@ -206,7 +206,7 @@ fn remove_refused(
     let refused = pods.iter().filter(|(object, _)| !object.is_terminating());
     let refused = refused.filter_map(|(object, pod)| Some((*object, pods::replaced_at(pod)?)));
     let (due, waiting): (Vec<_>, Vec<_>) = refused.partition(|(_, at)| *at <= now);
-    due.iter().for_each(|(object, _)| batch.delete(object));
+    due.iter().take(BURST_MAX).for_each(|(object, _)| batch.delete(object));
     (waiting.len(), waiting.iter().map(|(_, at)| *at).min())
 }
 

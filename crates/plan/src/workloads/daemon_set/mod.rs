@@ -92,7 +92,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if object.is_terminating() || owners::is_closing(view, &key.namespace) {
         return Plan::default();
     }
-    let mut batch = Batch::default();
+    let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let mut status = set.status.clone().unwrap_or_default();
     let owner = Owner {
         object,
@@ -170,6 +170,9 @@ fn carry_out(
     batch: &mut Batch,
 ) -> Option<policy::Refusal> {
     for pod in &work.deletes {
+        if batch.is_full() {
+            break;
+        }
         let name = &pod.key().name;
         match pod.view::<Pod>().map(pods::phase) {
             Some("Failed") => {

@@ -22,6 +22,7 @@ use crate::{
     batch::Batch,
     condition::WAITING,
     order, pods,
+    size::STEP_BYTES_MAX,
     workloads::{
         offspring::CreationResult,
         owners,
@@ -40,7 +41,7 @@ pub(super) fn step(
     spec: &JobSpec,
     inputs: &Inputs<'_>,
 ) -> Plan {
-    let mut batch = Batch::default();
+    let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let selector = spec.selector.clone().unwrap_or_default();
     let claimed = owners::claim::<Pod>(view, object, &selector, &mut batch);
     let members = claimed.into_iter().map(|(o, pod)| Member::new(o, pod, spec)).collect();
@@ -76,6 +77,11 @@ impl<'a> Member<'a> {
         let end = spec.completions.unwrap_or(0);
         let index = index.filter(|index| is_indexed(spec) && (0..end).contains(index));
         Self { fate: fate(object, &pod, spec), tracked: is_tracked(object), object, pod, index }
+    }
+
+    /// Whether the pod has ended and is counted by the next step.
+    fn is_uncounted(&self) -> bool {
+        self.tracked && matches!(self.fate, Fate::Succeeded | Fate::Failed)
     }
 
     /// Whether the pod has failed by itself, or is being deleted by another client. A deleted pod
@@ -123,6 +129,13 @@ struct Sync<'a> {
 
 impl Sync<'_> {
     fn run(mut self) -> Plan {
+        if self.defer_uncounted() {
+            // Nothing is decided until all ended pods are counted.
+            self.count();
+            self.release(false);
+            self.batch.status(self.object, &self.status);
+            return self.batch.into_plan(None);
+        }
         let held = self.held();
         let (mut active, mut leaving) = (self.number(Fate::Active), self.leaving());
         self.count();
@@ -148,6 +161,21 @@ impl Sync<'_> {
         self.note_wait(held);
         self.release(over.is_some());
         self.finish(over, active, leaving)
+    }
+
+    /// Leaves the ended pods that do not fit in this step to the next one: a pod is counted in the
+    /// same step that writes it without its finalizer. Returns whether there are any.
+    fn defer_uncounted(&mut self) -> bool {
+        let (before, mut bytes) = (self.members.len(), 0);
+        self.members.retain(|member| {
+            if !member.is_uncounted() {
+                return true;
+            }
+            let fits = bytes < STEP_BYTES_MAX;
+            bytes += member.object.bytes().len();
+            fits
+        });
+        self.members.len() < before
     }
 
     fn is_suspended(&self) -> bool {
@@ -308,14 +336,18 @@ impl Sync<'_> {
         let mut failed = 0;
         let indexed = is_indexed(self.spec);
         for member in self.members.iter_mut().filter(open) {
+            let is_active = member.fate == Fate::Active;
+            stopped += i32::from(is_active);
+            if self.batch.is_full() {
+                // The next step counts and deletes the pod.
+                continue;
+            }
             failed += usize::from(member.tracked && (!indexed || member.index.is_some()));
-            if member.fate == Fate::Active {
-                let object = member.object;
-                if std::mem::take(&mut member.tracked) {
-                    self.batch.update(object, &untracked(&member.pod));
-                }
-                delete(&mut self.batch, self.object, object);
-                stopped += 1;
+            if std::mem::take(&mut member.tracked) {
+                self.batch.update(member.object, &untracked(&member.pod));
+            }
+            if is_active {
+                delete(&mut self.batch, self.object, member.object);
             }
         }
         if !end.succeeded {
@@ -330,8 +362,14 @@ impl Sync<'_> {
         let wanted = if self.is_suspended() { 0 } else { self.wanted(active) };
         let surplus = self.surplus(active - wanted);
         if !surplus.is_empty() {
-            let number = count(surplus.len());
-            surplus.into_iter().for_each(|at| self.dismiss(at));
+            let mut number = 0;
+            for at in surplus {
+                if self.batch.is_full() {
+                    break;
+                }
+                self.dismiss(at);
+                number += 1;
+            }
             return (active - number, leaving + number);
         }
         let replaced = if waits_for_the_end(self.spec) { leaving } else { 0 };
@@ -496,7 +534,10 @@ impl Sync<'_> {
     fn release(&mut self, over: bool) {
         let terminating = self.object.is_terminating();
         for member in &self.members {
-            let ended = matches!(member.fate, Fate::Succeeded | Fate::Failed);
+            let ended = member.is_uncounted();
+            if !ended && self.batch.is_full() {
+                continue;
+            }
             if member.tracked && (ended || over || terminating) {
                 self.batch.update(member.object, &untracked(&member.pod));
             } else if member.fate == Fate::Active

@@ -111,7 +111,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if object.is_terminating() || owners::is_closing(view, &key.namespace) {
         return Plan::default();
     }
-    let mut batch = Batch::default();
+    let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let mut status = set.status.clone().unwrap_or_default();
     let owner = Owner {
         object,
@@ -250,6 +250,9 @@ impl<'a> Step<'a, '_> {
         let mut ledger = Ledger::new(self.view);
         let mut refused = None;
         for deed in deeds.into_iter().take(BURST_MAX) {
+            if self.batch.is_full() {
+                break;
+            }
             let ordinal = match deed {
                 Deed::Create(ordinal) => ordinal,
                 Deed::Delete(ordinal) => {
@@ -300,6 +303,7 @@ impl<'a> Step<'a, '_> {
             // The old claim is being deleted: the pod is created later, with a new claim.
             return Ok(());
         }
+        super::storage_quota::check(self.view, self.object, &name, self.batch)?;
         let missing: Vec<_> = claims.iter().filter(|claim| live(claim).is_none()).collect();
         let missing: Result<Vec<Object>, Refusal> =
             missing.into_iter().map(|c| offspring::admitted(self.view, c, ledger)).collect();
@@ -322,6 +326,9 @@ impl<'a> Step<'a, '_> {
     fn keep_claims(&mut self, rules: &Rules<'_>, members: &BTreeMap<i32, Member<'_>>) {
         let retention = Retention::of(self.set);
         for (ordinal, member) in members {
+            if self.batch.is_full() {
+                break;
+            }
             let owner = match rules.ordinals().contains(ordinal) {
                 true => retention.in_use(self.object),
                 false => retention.scaled_away(self.object, member.object),
