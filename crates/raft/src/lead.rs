@@ -102,7 +102,7 @@ impl<M: Machine> Inner<M> {
     /// is the only voter.
     pub(super) fn stand(&self) {
         let could = self.could_lead() || self.log.healing().is_none() && self.alone();
-        self.raft.runtime_config().elect(could);
+        self.raft.runtime_config().elect(could && (!self.holds_votes() || self.alone()));
     }
 }
 
@@ -116,6 +116,8 @@ pub(super) async fn make_way<M: Machine>(inner: Weak<Inner<M>>) {
         let Some(node) = inner.upgrade().map(Node) else { return };
         let is_full = *full.borrow_and_update();
         let leads = role.borrow_and_update().is_leader;
+        // Read before `stand`, so that the loop runs once more after the hold has ended.
+        let (votes_from, holds_votes) = (node.0.votes_from, node.0.holds_votes());
         node.0.stand();
         let found = handicap(is_full, node.0.log.is_slow());
         if let Some(why) = found.filter(|_| leads && !node.0.alone()) {
@@ -126,6 +128,7 @@ pub(super) async fn make_way<M: Machine>(inner: Weak<Inner<M>>) {
         tokio::select! {
             changed = full.changed() => if changed.is_err() { return },
             changed = role.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep_until(votes_from), if holds_votes => {}
             () = tokio::time::sleep(LOOK) => {}
         }
     }

@@ -29,6 +29,7 @@ mod formats;
 mod key_file;
 mod keys;
 mod lead;
+mod lease;
 mod log;
 mod machine;
 mod members;

@@ -25,11 +25,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::lease::VoteHolds;
 use super::mutex::lock;
 use super::types::{NodeId, Snapshot, SnapshotBytes, Types, Vote};
 use super::values::Member;
 use super::wire::{
-    AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame, write_frame,
+    AppendAnswer, AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame,
+    write_frame,
 };
 
 /// Bytes of a snapshot in one frame.
@@ -99,6 +101,7 @@ pub(super) type Addresses = Arc<Mutex<BTreeMap<NodeId, String>>>;
 pub(super) struct Network {
     pub(super) dial: Arc<dyn Dial>,
     pub(super) addresses: Addresses,
+    pub(super) holds: VoteHolds,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -106,7 +109,8 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, id: NodeId, node: &BasicNode) -> Connection {
         let member = Member { id, address: node.addr.clone(), voter: true };
-        Connection { newer: self.addresses.clone(), ..Connection::new(self.dial.clone(), &member) }
+        let (newer, holds) = (self.addresses.clone(), self.holds.clone());
+        Connection { newer, holds, ..Connection::new(self.dial.clone(), &member) }
     }
 }
 
@@ -119,6 +123,8 @@ pub(super) struct Connection {
     address: String,
     /// The addresses that count in place of `address`.
     newer: Addresses,
+    /// Where the answers to heartbeats and entries are noted for the read lease.
+    holds: VoteHolds,
     /// In a mutex only because openraft requires networks to be `Sync`.
     stream: Mutex<Option<Box<dyn ByteStream>>>,
 }
@@ -130,6 +136,7 @@ impl Connection {
             id: to.id,
             address: to.address.clone(),
             newer: Addresses::default(),
+            holds: VoteHolds::default(),
             stream: Mutex::new(None),
         }
     }
@@ -225,7 +232,14 @@ impl RaftNetworkV2<Types> for Connection {
         let answer = async {
             let body = encode_append(self.id, request)?;
             let answer = self.call(Kind::Append, &body, None, option.hard_ttl()).await?;
-            Ok(serde_json::from_slice(&answer)?)
+            let (response, hold_ms) = match serde_json::from_slice(&answer)? {
+                AppendAnswer::WithHold { response, hold_ms } => (response, Some(hold_ms)),
+                AppendAnswer::Plain(response) => (response, None),
+            };
+            // A peer that has voted in a later term holds nothing for this leader.
+            let follows = !matches!(response, AppendEntriesResponse::HigherVote(_));
+            self.holds.note(self.id, hold_ms.filter(|_| follows));
+            Ok(response)
         };
         answer.await.map_err(|error| unreachable(&error).into())
     }

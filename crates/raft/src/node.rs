@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::keys::Keys;
+use super::lease::VoteHolds;
 use super::log::Log;
 use super::machine::{AppliedIndex, Digests, Driver, Refusal};
 use super::mutex::lock;
@@ -63,6 +64,11 @@ pub(super) struct Inner<M: Machine> {
     pub(super) room: Semaphore,
     /// Whether this node is handing over the lead, so that another server may lead at any moment.
     pub(super) handing_over: AtomicBool,
+    /// The times for which the peers refuse votes.
+    pub(super) holds: VoteHolds,
+    /// The time before which this node neither votes nor stands for election: it may have answered
+    /// a leader just before it restarted.
+    pub(super) votes_from: Instant,
     /// The time at which this node last became the leader.
     pub(super) led_since: Mutex<Option<Instant>>,
     /// The newest format of entries that all members read.
@@ -184,15 +190,19 @@ impl<M: Machine> Node<M> {
     fn leased_index(&self) -> Option<u64> {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        // The time for which the other servers wait before an election, shortened by more than the
-        // clocks can differ.
-        let lease = Duration::from_millis(self.0.raft.config().election_timeout_max) * 3 / 4;
+        let lease = self.lease(metrics.membership_config.membership().voter_ids());
         let acknowledged = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < lease);
         let settled = metrics.last_applied.is_some_and(|id| term_of(&id) == metrics.current_term);
         let leads =
             metrics.state == ServerState::Leader && settled && (acknowledged || self.0.alone());
         let leads = leads && !self.0.handing_over.load(Ordering::Acquire);
         self.0.applied.borrow().index.filter(|_| leads)
+    }
+
+    /// The time after the answer of a majority of these voters in which none of them votes.
+    pub(super) fn lease(&self, voters: impl Iterator<Item = NodeId>) -> Duration {
+        let own = Duration::from_millis(self.0.raft.config().election_timeout_max);
+        self.0.holds.lease(own, voters)
     }
 
     async fn read_index(&self, deadline: Instant) -> Result<u64, ReadError> {
@@ -349,6 +359,11 @@ impl<M: Machine> Node<M> {
 }
 
 impl<M: Machine> Inner<M> {
+    /// Whether this node has restarted so recently that a leader may still rely on it.
+    pub(super) fn holds_votes(&self) -> bool {
+        Instant::now() < self.votes_from
+    }
+
     /// Whether this is the only voter.
     pub(super) fn alone(&self) -> bool {
         let metrics = self.raft.server_metrics();

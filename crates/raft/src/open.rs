@@ -60,7 +60,8 @@ impl Log {
         let (spare, disk) = (shared.spare.clone(), options.disk.clone());
         let (dir, bytes) = (options.dir.clone(), options.segment_bytes);
         let flusher = Flusher::new(shared.clone(), options, meta_file, end, scan);
-        let spawn = |name: &str, run: Box<dyn FnOnce() + Send>| {
+        let spawn = |name: &'static str, run: Box<dyn FnOnce() + Send>| {
+            let run = move || supervisor::critical_thread(name, run);
             std::thread::Builder::new().name(name.into()).spawn(run).map_err(Error::io("a thread"))
         };
         let keep = spawn("log-spare", Box::new(move || spare.keep(&dir, &*disk, bytes)))?;

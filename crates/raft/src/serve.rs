@@ -10,7 +10,9 @@ use super::mutex::lock;
 use super::network::ByteStream;
 use super::node::{Inner, Node};
 use super::types::{NodeId, Snapshot, SnapshotBytes, Types, Vote};
-use super::wire::{Kind, SnapshotHead, To, bad, decode_append, read_frame, write_frame};
+use super::wire::{
+    AppendAnswer, AppendCall, Kind, SnapshotHead, To, bad, decode_append, read_frame, write_frame,
+};
 use super::{Machine, SNAPSHOT_BYTES_MAX};
 
 /// Most bytes that are allocated for a snapshot before it arrives.
@@ -50,15 +52,26 @@ async fn answer<M: Machine>(node: &Node<M>, kind: Kind, body: &[u8]) -> io::Resu
     let inner = &*node.0;
     match kind {
         Kind::Append => {
-            let To { to, request } = decode_append(body)?;
+            let AppendCall { to, request, reads_hold } = decode_append(body)?;
             meant_for(inner, to)?;
-            json(inner.raft.append_entries(request).await)
+            let hold_ms = inner.raft.config().election_timeout_max;
+            let appended = inner.raft.append_entries(request).await;
+            json(appended.map(|response| {
+                if reads_hold {
+                    AppendAnswer::WithHold { response, hold_ms }
+                } else {
+                    AppendAnswer::Plain(response)
+                }
+            }))
         }
         Kind::Vote | Kind::PreVote => {
             let To { to, request }: To<VoteRequest<Types>> = serde_json::from_slice(body)?;
             meant_for(inner, to)?;
             if inner.log.healing().is_some() {
                 return json(Ok::<_, io::Error>(no_vote(inner)));
+            }
+            if inner.holds_votes() {
+                tokio::time::sleep_until(inner.votes_from).await;
             }
             match kind {
                 Kind::Vote => json(inner.raft.vote(request).await),

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::disk::{Disk, PRIVATE, private_dir, sync_dir};
 use super::keys::Keys;
+use super::lease::{VOTE_HOLD_MAX, VoteHolds};
 use super::log::{Log, Options};
 use super::machine::{AppliedIndex, Digests, Driver, Refusal};
 use super::mutex::lock;
@@ -57,7 +58,10 @@ impl<M: Machine> Node<M> {
         if keys.is_empty() {
             config.key_file.create(&keys, &*config.disk)?;
         }
-        raft_config.enable_elect = log.healing().is_none();
+        // The earlier process has released the directory, so it answered no leader after this time.
+        let hold = if log.vote().is_some() { VOTE_HOLD_MAX } else { Duration::ZERO };
+        let votes_from = Instant::now() + hold;
+        raft_config.enable_elect = log.healing().is_none() && hold.is_zero();
         let digests = Digests::default();
         let (progress, applied) = watch::channel(AppliedIndex::default());
         let refusal = Refusal::default();
@@ -67,7 +71,9 @@ impl<M: Machine> Node<M> {
         let driver = Driver::new(machine, snapshots.clone(), outputs)
             .map_err(Error::io("restore the newest snapshot"))?;
         let addresses = Addresses::default();
-        let network = Network { dial: dial.clone(), addresses: addresses.clone() };
+        let holds = VoteHolds::default();
+        let network =
+            Network { dial: dial.clone(), addresses: addresses.clone(), holds: holds.clone() };
         let raft = Raft::new(id, Arc::new(raft_config), network, log.clone(), driver);
         let raft = raft.await.map_err(|error| match refusal.get() {
             Some(why) => Error::Refused(why.clone()),
@@ -89,6 +95,8 @@ impl<M: Machine> Node<M> {
             applied,
             room,
             handing_over: AtomicBool::new(false),
+            holds,
+            votes_from,
             led_since: Mutex::default(),
             format: AtomicU16::new(FORMAT_MIN),
             has_older_member: AtomicBool::new(false),
@@ -111,7 +119,7 @@ impl<M: Machine> Node<M> {
     fn watch(&self, role: watch::Sender<Role>, addresses: Addresses) {
         let node = Arc::downgrade(&self.0);
         let mut server = self.0.raft.server_metrics();
-        let roles = tokio::spawn(async move {
+        let roles = supervisor::spawn(async move {
             while let Some(inner) = node.upgrade() {
                 let node = Node(inner);
                 let (term, leader) = {
@@ -139,7 +147,7 @@ impl<M: Machine> Node<M> {
         });
         let node = Arc::downgrade(&self.0);
         let mut applied = self.0.applied.clone();
-        let upkeep = tokio::spawn(async move {
+        let upkeep = supervisor::spawn(async move {
             while let Some(inner) = node.upgrade() {
                 let index = applied.borrow_and_update().index;
                 if let Err(error) = inner.upkeep(index).await {
@@ -152,10 +160,10 @@ impl<M: Machine> Node<M> {
                 }
             }
         });
-        let leaving = tokio::spawn(lead::make_way(Arc::downgrade(&self.0)));
-        let listening = tokio::spawn(silence::watch(Arc::downgrade(&self.0)));
-        let asking = tokio::spawn(formats::watch(Arc::downgrade(&self.0)));
-        let renewing = tokio::spawn(renewal::watch(Arc::downgrade(&self.0)));
+        let leaving = supervisor::spawn(lead::make_way(Arc::downgrade(&self.0)));
+        let listening = supervisor::spawn(silence::watch(Arc::downgrade(&self.0)));
+        let asking = supervisor::spawn(formats::watch(Arc::downgrade(&self.0)));
+        let renewing = supervisor::spawn(renewal::watch(Arc::downgrade(&self.0)));
         lock(&self.0.tasks).extend([roles, upkeep, leaving, listening, asking, renewing]);
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use openraft::raft::AppendEntriesResponse;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -75,6 +76,28 @@ struct AppendHead {
     commit: Option<LogId>,
     /// Term, index, kind and length of each entry.
     entries: Vec<(u64, u64, u8, usize)>,
+    /// Whether the leader reads [`AppendAnswer::WithHold`]; older versions do not.
+    #[serde(default)]
+    reads_hold: bool,
+}
+
+/// A request to append entries, as a follower receives it.
+pub(super) struct AppendCall {
+    /// The id of the server, as in [`To`].
+    pub(super) to: Option<NodeId>,
+    pub(super) request: AppendRequest,
+    /// Whether the leader reads [`AppendAnswer::WithHold`].
+    pub(super) reads_hold: bool,
+}
+
+/// A follower's answer to a request to append entries.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum AppendAnswer {
+    /// With the milliseconds for which the follower refuses votes from now on.
+    WithHold { response: AppendEntriesResponse<Types>, hold_ms: u64 },
+    /// From or for a server of an older version.
+    Plain(AppendEntriesResponse<Types>),
 }
 
 /// The first part of a snapshot; the data follows in further frames.
@@ -137,6 +160,7 @@ pub(super) fn encode_append(to: NodeId, request: AppendRequest) -> io::Result<Ve
         prev: request.prev_log_id,
         commit: request.leader_commit,
         entries: Vec::with_capacity(request.entries.len()),
+        reads_hold: true,
     };
     let mut payloads: Vec<Arc<[u8]>> = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
@@ -156,7 +180,7 @@ pub(super) fn encode_append(to: NodeId, request: AppendRequest) -> io::Result<Ve
     Ok(body)
 }
 
-pub(super) fn decode_append(body: &[u8]) -> io::Result<To<AppendRequest>> {
+pub(super) fn decode_append(body: &[u8]) -> io::Result<AppendCall> {
     let short = || bad("a message ends too early");
     let (len, rest) = body.split_first_chunk::<4>().ok_or_else(short)?;
     let len = usize::try_from(u32::from_le_bytes(*len)).map_err(|_| short())?;
@@ -176,5 +200,30 @@ pub(super) fn decode_append(body: &[u8]) -> io::Result<To<AppendRequest>> {
     }
     let (vote, prev_log_id, leader_commit) = (head.vote, head.prev, head.commit);
     let request = AppendRequest { vote, prev_log_id, entries, leader_commit };
-    Ok(To { to: head.to, request })
+    Ok(AppendCall { to: head.to, request, reads_hold: head.reads_hold })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn append_answers_of_older_versions_keep_their_form() {
+        let responses = || {
+            let partial = AppendEntriesResponse::PartialSuccess(Some(LogId::new_term_index(2, 7)));
+            let higher = AppendEntriesResponse::HigherVote(Vote::new(3, u64::MAX));
+            [AppendEntriesResponse::<Types>::Success, partial, higher]
+        };
+        for response in responses() {
+            let old = serde_json::to_string(&response).unwrap();
+            let read: AppendAnswer = serde_json::from_str(&old).unwrap();
+            assert!(matches!(read, AppendAnswer::Plain(_)), "{old}");
+            assert_eq!(serde_json::to_string(&read).unwrap(), old);
+        }
+        for response in responses() {
+            let new = serde_json::to_string(&AppendAnswer::WithHold { response, hold_ms: 600 });
+            let read = serde_json::from_str(&new.unwrap()).unwrap();
+            assert!(matches!(read, AppendAnswer::WithHold { hold_ms: 600, .. }), "{read:?}");
+        }
+    }
 }

@@ -188,6 +188,51 @@ async fn what_a_killed_leader_acknowledged_is_with_the_next_one() {
     same(&servers).await;
 }
 
+/// The follower may elect another leader after its own timeout, however long the leader's is.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_read_lease_follows_the_shortest_election_timeout() {
+    let dirs = dirs();
+    let slow = |config: &mut Config| config.election_max = Duration::from_secs(600);
+    let quick = |config: &mut Config| {
+        config.election_min = Duration::from_millis(500);
+        config.election_max = Duration::from_millis(800);
+    };
+    let leader = Server::start_with(dirs[0].path(), "127.0.0.1:0", slow).await;
+    let follower = Server::start_with(dirs[1].path(), "127.0.0.1:0", quick).await;
+    leader.node.init_single().await.unwrap();
+    leader.role(|role| role.is_leader).await;
+    join(&leader, &follower).await;
+    leader.put("a", "1").await.unwrap();
+    let voters = leader.node.members().into_iter().map(|member| member.id);
+    assert_eq!(leader.node.lease(voters), Duration::from_millis(300));
+}
+
+/// A restarted server does not know when it last answered the leader, whose lease may be running.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
+    use super::super::{
+        lease::VOTE_HOLD_MAX,
+        network::Connection,
+        types::{Types, Vote},
+        wire::{Kind, To},
+    };
+    let dirs = dirs();
+    let mut servers = three(&dirs).await;
+    let stopped = servers.remove(2);
+    let member = servers[0].node.members().into_iter().find(|m| m.id == stopped.node.id()).unwrap();
+    stopped.node.shutdown().await.unwrap();
+    stopped.kill();
+    let restart = Instant::now();
+    let _restarted = Server::start(dirs[2].path(), &member.address).await;
+    let request = openraft::raft::VoteRequest::<Types>::new(Vote::new(99, 7), None);
+    let request = To { to: Some(member.id), request };
+    let mut connection = Connection::new(Arc::new(TcpDial), &member);
+    let answer = connection.ask(Kind::PreVote, &request, PATIENCE).await;
+    let answer: openraft::raft::VoteResponse<Types> = answer.unwrap();
+    assert!(!answer.vote_granted, "the candidate lacks entries");
+    assert!(restart.elapsed() >= VOTE_HOLD_MAX);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_write_the_newest_format_once_all_have_said_that_they_read_it() {
     let dirs = dirs();
