@@ -71,6 +71,20 @@ groups:
         annotations:
           summary: The objects of the cluster have 80 % of the size that they may have; then nothing new is stored
           description: "`sort_desc(max by (kind) (mainstay_objects))` says which are many. Delete what is not needed."
+      - alert: MainstayObjectTooLarge
+        expr: max(mainstay_driver_oversized_objects) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A controller cannot update an object, because the change exceeds the size of a log entry
+          description: "`kubectl get events -A --field-selector reason=TooLarge` names the object. Make it smaller."
+      - alert: MainstaySettingsMismatch
+        expr: max by (instance, setting) (mainstay_settings_mismatch) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The setting {{ $labels.setting }} of the server {{ $labels.instance }} differs from the cluster's"
+          description: "`kubectl get events -A --field-selector reason=SettingsMismatch` and the server's log say what to do."
       - alert: MainstayAuditEventsLost
         expr: sum by (instance) (increase(apiserver_audit_error_total[15m])) > 0
         labels: { severity: critical }

@@ -174,7 +174,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
         tracing::warn!(event = "machine", fix, "{says}");
     }
     let address = listener.local_addr().unwrap_or(config.metrics);
-    let serving = tokio::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
+    let serving = supervisor::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
     let endpoints = Endpoints {
         api: format!("https://{}", config.servers.first().cloned().unwrap_or_default()),
         metrics: String::new(),

@@ -23,7 +23,10 @@ use super::{
 use crate::{
     config::ServerConfig,
     seal::{self, Keyring},
-    server::{BACKUP_PATH, Backup, PKI, begin_from, check_source, server_leaf, view_of_folder},
+    server::{
+        BACKUP_PATH, Backup, PKI, begin_from, check_source, server_leaf, view_of_folder,
+        with_stored_settings,
+    },
     trust::{self, Ca, KeyFiles, TokenKey, private_dir, write_private},
 };
 
@@ -119,6 +122,10 @@ pub(super) fn restore(verb: &Restore) -> Result<(), Error> {
         "keys and {CONFIG} are in {}; others reach the server at {at}",
         dir.display()
     ));
+    output::say(
+        "nodes reconnect by themselves, unless `mainstay keys replace` ran after this backup was \
+         made: then join each node again (docs/disaster.md)",
+    );
     if verb.server.detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];
         return background::detach(&dir, "server.log", &args);
@@ -151,6 +158,8 @@ fn of_folder(dir: &Path) -> Result<Backup, Error> {
     let keys = KeyFiles::new(dir.join(PKI));
     let ca = keys.ca().map_err(|e| wrong(e.to_string()))?;
     let config = server::read_config(&dir.join(CONFIG))?;
+    let config = with_stored_settings(dir, &config);
+    let config = config.map_err(|e| wrong(format!("{:#}", anyhow::Error::from(e))))?;
     // The folder may have been moved since.
     let named = config.source.decryption.age_key_file.clone();
     let age_key = [named, Some(dir.join(OWN_KEY))].into_iter().flatten();

@@ -17,7 +17,7 @@ use crate::{
     config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
     kinds::GitReference,
     plan::cluster::token::{self, Role, Token},
-    server::{OWN_BRANCH, PKI, Setup, check_authentication, check_source, own_branch, server_leaf},
+    server::{OWN_BRANCH, PKI, Setup, check_settings, check_source, own_branch, server_leaf},
     state::Command,
     trust::{Ca, KeyFiles, private_dir, write_private},
 };
@@ -115,7 +115,7 @@ pub(super) fn name_branch(source: &mut SourceConfig) -> Result<(), Error> {
 
 /// Makes the keys of a cluster and starts its first server.
 pub(super) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(), Error> {
-    check_authentication(&config.authentication).map_err(|e| Error::yours(e.to_string()))?;
+    check_settings(config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
     private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
     let mut config = config.clone();
     config.source.status_commits_max.get_or_insert(STATUS_COMMITS_MAX);

@@ -254,7 +254,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
         ..Endpoints::default()
     };
     let endpoints = endpoints.with_ingress(agent.ingress().await.as_ref());
-    let serving = tokio::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
+    let serving = supervisor::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
     let ready =
         async { agent.health().wait_for(|h| h.session && h.programmed.0 > 0).await.map(drop) };
     tokio::select! {

@@ -5,7 +5,7 @@ use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberI
 use super::{log_file, part_logs::ByPart};
 
 /// The rooms that log, by the names in their log lines.
-const ROOMS: [&str; 6] = ["agent", "api", "git", "ingress", "raft", "server"];
+const ROOMS: [&str; 7] = ["agent", "api", "git", "ingress", "raft", "server", "supervisor"];
 
 /// The default filter. openraft warns several times a second of each heartbeat without an answer;
 /// `raft` reports the silent server once.
@@ -47,7 +47,7 @@ mod tests {
     fn a_filter_for_all_of_mainstay_reaches_each_room() {
         assert_eq!(spread("info"), "info");
         let all = "warn,mainstay=debug,agent=debug,api=debug,git=debug,ingress=debug,\
-                   raft=debug,server=debug";
+                   raft=debug,server=debug,supervisor=debug";
         assert_eq!(spread("warn,mainstay=debug"), all);
         assert_eq!(spread("mainstay::server::import=trace"), "server::import=trace");
         assert!(EnvFilter::try_new(spread("warn, mainstay=debug")).is_ok());

@@ -22,7 +22,10 @@ use super::{
 };
 use crate::{
     config::{ServerConfig, read_yaml},
-    server::{JoinAnswer, JoinRequest, JoinRole, MemberRequest, PKI, Server, Setup},
+    server::{
+        JoinAnswer, JoinRequest, JoinRole, MemberRequest, PKI, Server, Setup, check_settings,
+        join_settings,
+    },
     trust::{self, Ca, CertifiedKey, KeyFiles, Request, TokenKey, private_dir},
 };
 
@@ -72,7 +75,8 @@ enum ServerVerb {
         /// Address and port that others dial to reach this server
         #[arg(long)]
         advertise: Option<SocketAddr>,
-        /// Configuration file; when it names no source, the source is taken from the cluster
+        /// Configuration file; the source and the cluster-wide settings that it omits are taken
+        /// from the cluster
         #[arg(long)]
         config: Option<PathBuf>,
         /// Take the place of this lost server: its address or id, as `mainstay server list` prints
@@ -259,6 +263,8 @@ async fn join(
         let text = format!("{} belongs to a cluster already", dir.display());
         return Err(Error::yours(text).hint("start its server with `mainstay server`"));
     }
+    // Before the token is used up.
+    check_settings(&config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
     let ours = |e: trust::Error| Error::ours(e.to_string());
     let request = Request::new().map_err(ours)?;
     let names = certificate_names(&config)?;
@@ -285,6 +291,12 @@ async fn join(
         config.source = answer.source.unwrap_or_default();
         // The other server's path of the key is not a path of this machine.
         config.source.decryption.age_key_file.take_if(|_| answer.age_key.is_some());
+    }
+    if let Some(settings) = answer.settings {
+        let warnings = join_settings(dir, &mut config, settings);
+        let warnings =
+            warnings.map_err(|e| Error::ours(format!("{:#}", anyhow::Error::from(e))))?;
+        warnings.iter().for_each(|warning| output::say(&format!("warning: {warning}")));
     }
     let own_key = &mut config.source.decryption.age_key_file;
     if let Some(key) = answer.age_key.filter(|_| own_key.is_none()) {

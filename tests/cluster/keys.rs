@@ -131,3 +131,41 @@ fn the_keys_are_replaced_while_everything_goes_on() {
     w.healthy(2, &commit);
     w.ok(1, &["kubeconfig", "--user", "ann", "--dir", dir]);
 }
+
+/// The procedure of docs/disaster.md for a backup with keys that the nodes have dropped.
+#[test]
+fn nodes_join_a_cluster_restored_from_before_a_key_replacement() {
+    let test = "nodes_join_a_cluster_restored_from_before_a_key_replacement";
+    let Some(w) = World::up(test, 1) else { return };
+    w.servers(1, CALM);
+    w.agents(&[1]);
+    let commit = w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &deployment("web", 1, "1"))], "web");
+    w.healthy(1, &commit);
+    let containers = || w.ids(&[1], "shop/web").into_iter().map(|(_, c)| c.id).collect::<Vec<_>>();
+    let before = containers();
+    let (dir, agent, backup) = (w.server_dir(1), w.agent_dir(1), w.path("cluster.backup"));
+    let [dir, agent, backup] = [&dir, &agent, &backup].map(|path| path.to_str().unwrap());
+    w.ok(1, &["backup", "--to", backup, "--dir", dir]);
+    let advice = w.ok(1, &["keys", "replace", "--keep-days", "0", "--dir", dir]);
+    assert!(advice.contains("run `mainstay backup`"), "{advice}");
+    until("the node has dropped the old CA", || {
+        let roots = fs::read_to_string(w.agent_dir(1).join("pki/ca.crt")).unwrap();
+        let is_over = keys(&w, 1, &["list"])["replacement"].is_null();
+        (is_over && roots.matches("BEGIN CERTIFICATE").count() == 1).then_some(())
+    });
+
+    w.stop_server(1);
+    fs::remove_dir_all(dir).unwrap();
+    let restored = w.mainstay(1, &["restore", "--from", backup, "--dir", dir, "--detach"]);
+    let advice = String::from_utf8_lossy(&restored.stderr);
+    assert!(restored.status.success() && advice.contains("join each node again"), "{advice}");
+    let token = w.ok(1, &["token", "create", "-o", "json", "--dir", dir]);
+    let token: Value = serde_json::from_str(&token).unwrap();
+    let [server, token, hash] = ["server", "token", "caHash"].map(|f| token[f].as_str().unwrap());
+    w.stop_agent(1);
+    let join = ["agent", "join", server, "--token", token, "--ca-hash", hash];
+    w.ok(1, &[&join[..], &["--dir", agent, "--detach"]].concat());
+    let next = w.push(&[("more.yaml", &deployment("more", 1, "1"))], "more");
+    w.healthy(1, &next);
+    assert_eq!(containers(), before);
+}

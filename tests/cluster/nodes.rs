@@ -419,3 +419,22 @@ fn a_node_that_lost_power_comes_back_clean() {
         (addresses(&w, 2) == ips).then_some(())
     });
 }
+
+/// An agent without its session or its pod driver could not stop pods that the servers replace.
+#[test]
+fn an_agent_whose_background_task_panics_exits() {
+    let Some(w) = World::up("an_agent_whose_background_task_panics_exits", 1) else { return };
+    w.servers(1, CALM);
+    w.agents(&[1]);
+    w.stop_agent(1);
+    let dir = w.agent_dir(1);
+    for task in ["agent::session::run", "agent::driver::Driver"] {
+        let failpoint = format!("MAINSTAY_FAILPOINT=panic:{task}");
+        let agent = [env!("CARGO_BIN_EXE_mainstay"), "agent", "--dir", dir.to_str().unwrap()];
+        let command = [&["timeout", "120", "env", &failpoint], &agent[..]].concat();
+        let output = w.inside(1, &command).output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(3), "{task}: {log}");
+        assert!(log.contains("background task panicked"), "{task}: {log}");
+    }
+}

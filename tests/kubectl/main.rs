@@ -32,11 +32,13 @@ mod sealed;
 mod secrets;
 mod servers;
 mod serverside;
+mod settings;
 mod sources;
 #[path = "../../crates/git/src/tests/ssh_server.rs"]
 #[allow(clippy::unwrap_used, reason = "shared with the tests of the room")]
 mod ssh_server;
 mod strangers;
+mod supervision;
 mod traces;
 mod trust;
 mod units;

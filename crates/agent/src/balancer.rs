@@ -189,7 +189,7 @@ impl HealthPorts {
             match listen(netns, port).await {
                 Ok(listener) => {
                     let (check, latest) = watch::channel(Arc::new(check));
-                    let task = tokio::spawn(answer(listener, latest));
+                    let task = supervisor::spawn(answer(listener, latest));
                     self.0.insert(port, HealthServer { check, task });
                 }
                 Err(cause) => {

@@ -74,8 +74,8 @@ impl Dns {
         let address = listener.local_addr()?;
         let socket = UdpSocket::bind(address).await?;
         let (server, mut tasks) = (Arc::new(server), JoinSet::new());
-        tasks.spawn(serve_udp(server.clone(), socket));
-        tasks.spawn(serve_tcp(server.clone(), listener));
+        tasks.spawn(supervisor::critical(serve_udp(server.clone(), socket)));
+        tasks.spawn(supervisor::critical(serve_tcp(server.clone(), listener)));
         Ok(Self { server, address, tasks })
     }
 

@@ -164,7 +164,7 @@ pub fn start<R: Runtime>(
         tasks: JoinSet::new(),
         watch: None,
     };
-    let task = tokio::spawn(driver.run(first));
+    let task = supervisor::spawn(driver.run(first));
     (PodsHandle { requests, runtime }, observations, task)
 }
 

@@ -315,7 +315,9 @@ impl Iptables {
     async fn read_chain(&self, (table, chain): &ChainKey) -> Result<Option<Vec<String>>, Error> {
         let args = ["-w", LOCK_WAIT_SECONDS, "-t", table.as_str(), "-S", chain.as_str()];
         let text = match run(&self.netns, &self.program(""), &args, "", QUESTION_DEADLINE).await {
-            Err(CommandError::Failed { .. }) => return Ok(None),
+            Err(CommandError::Failed { stderr, .. }) if is_missing_chain(&stderr) => {
+                return Ok(None);
+            }
             text => text?,
         };
         Ok(Some(text.lines().filter(|line| line.starts_with("-A ")).map(str::to_owned).collect()))
@@ -511,9 +513,27 @@ fn is_jump_of_ours(table: Table, rule: &str) -> bool {
     JUMPS.iter().any(|jump| jump.table == table && jump.to == target)
 }
 
+/// Whether `iptables -S CHAIN` failed because the chain or its table does not exist. Some releases
+/// of iptables-nft call a missing chain incompatible.
+fn is_missing_chain(stderr: &str) -> bool {
+    let messages = ["No chain/target/match by that name", "is incompatible", "does not exist"];
+    messages.iter().any(|message| stderr.contains(message))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lock_timeout_is_not_a_missing_chain() {
+        assert!(is_missing_chain("iptables: No chain/target/match by that name."));
+        assert!(is_missing_chain(
+            "iptables v1.8.9 (nf_tables): chain `X' in table `nat' is incompatible, use 'nft' tool."
+        ));
+        assert!(!is_missing_chain(
+            "Another app is currently holding the xtables lock. Stopped waiting after 5s."
+        ));
+    }
 
     /// Must not happen: a connection reaches a pod before the rules that accept and masquerade it
     /// exist, because the kernel treats every packet like the first.

@@ -51,6 +51,7 @@ pub mod traffic;
 pub mod tunnel;
 pub mod upkeep;
 pub mod usage;
+mod volume_limits;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -91,7 +92,6 @@ use node::{
 use tokio::{
     net::TcpListener,
     sync::{mpsc, watch},
-    task::JoinSet,
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
@@ -248,7 +248,7 @@ pub struct Health {
 /// A running agent. When it is dropped, the node's containers, rules and names stay.
 pub struct Agent {
     stop: CancellationToken,
-    tasks: JoinSet<()>,
+    tasks: supervisor::CriticalTasks,
     pods: PodsHandle<Machine>,
     /// Whether the machine shuts down.
     leaving: watch::Sender<bool>,
@@ -309,7 +309,7 @@ impl Agent {
         let settings = Settings { node: facts.node.clone(), dns: PodDns::default(), range: None };
         let (pods, observations, pods_task) = driver::start(machine, settings);
         let (tell, health) = watch::channel(Health::default());
-        let mut tasks = JoinSet::new();
+        let mut tasks = supervisor::CriticalTasks::default();
         let loads = Arc::<Loads>::default();
         let names = Arc::<dns::Context>::default();
         let ingress = options.ingress.map(|at| Ingress::start(at, stop.clone())).transpose()?;
@@ -371,7 +371,7 @@ impl Agent {
             images: Vec::new(),
             volumes: Vec::new(),
             why_unlimited: options.claims().why_unlimited(),
-            sizes: BTreeMap::new(),
+            sizes: volume_limits::VolumeLimits::default(),
             started: facts::started(),
             open: false,
             programmed: None,
@@ -468,7 +468,7 @@ impl Agent {
     /// Stops the agent's loops; everything on the node stays as it is.
     pub async fn stop(mut self) {
         self.stop.cancel();
-        while self.tasks.join_next().await.is_some() {}
+        self.tasks.join_all().await;
     }
 }
 
@@ -567,8 +567,8 @@ struct Main {
     volumes: Vec<VolumeFolder>,
     /// The reason why the sizes of claims are not held; `None` where they are.
     why_unlimited: Option<String>,
-    /// The sizes to which the folders were limited last, by id.
-    sizes: BTreeMap<String, u64>,
+    /// The sizes to which the folders are limited, by id.
+    sizes: volume_limits::VolumeLimits,
     started: k8s_openapi::jiff::Timestamp,
     open: bool,
     /// The generation that the proxy has programmed; sent again whenever a session opens, so that
@@ -604,7 +604,8 @@ impl Main {
         let (news_tell, mut news) = mpsc::channel(REPORTS_MAX);
         let (hello_tell, hello) = watch::channel(self.hello());
         let current_hello = move || hello.borrow().clone();
-        let dialing = tokio::spawn(session::run(tls, servers, current_hello, news_tell, to_send));
+        let dialing =
+            supervisor::spawn(session::run(tls, servers, current_hello, news_tell, to_send));
         let mut images_at = Instant::now() + IMAGES_EVERY;
         let mut files_at = Instant::now() + FILES_EVERY;
         loop {
@@ -1115,6 +1116,8 @@ impl Main {
     }
 
     fn report_all(&mut self, reports: &mpsc::Sender<ToServer>) {
+        // The hello has the status from before the dial, and a full queue may have dropped one.
+        self.report_node(reports);
         let pods: Vec<ObservedPod> =
             self.latest.values().filter_map(|pod| self.as_shown(pod)).collect();
         if !pods.is_empty() {
@@ -1178,18 +1181,13 @@ impl Main {
     /// background: the first limit of a folder takes as long as it has files.
     fn limit_volumes(&mut self) {
         let sizes = volumes::sizes(&self.known.objects, &self.volumes);
-        if self.why_unlimited.is_some() || sizes == self.sizes {
+        if self.why_unlimited.is_some() {
             return;
         }
-        self.sizes.clone_from(&sizes);
-        let folders = self.options.claims();
-        tokio::task::spawn_blocking(move || {
-            for (id, bytes) in sizes {
-                if let Err(error) = folders.limit(&id, bytes) {
-                    tracing::warn!(event = "volume not limited", volume = id, bytes, %error);
-                }
-            }
-        });
+        if let Some(change) = self.sizes.change_to(sizes) {
+            let folders = self.options.claims();
+            tokio::task::spawn_blocking(move || change.apply(|id, bytes| folders.limit(id, bytes)));
+        }
     }
 
     /// Deletes the data of removed volumes in the background, because there may be millions of

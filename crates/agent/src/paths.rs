@@ -78,7 +78,7 @@ impl Prober {
         let (targets, wanted) = watch::channel(Targets::default());
         let (tell, summary) = watch::channel(Summary::default());
         let ports = Ports { netns, gateway, open: BTreeMap::new() };
-        let task = tokio::spawn(run(ports, wanted, tell));
+        let task = supervisor::spawn(run(ports, wanted, tell));
         Self { targets, summary, task }
     }
 
@@ -167,7 +167,7 @@ impl Ports {
             match self.bind(device).await {
                 Ok(socket) => {
                     let socket = Arc::new(socket);
-                    let reader = tokio::spawn(read(socket.clone(), answers.clone()));
+                    let reader = supervisor::spawn(read(socket.clone(), answers.clone()));
                     self.open.insert(device.to_owned(), Port { socket, reader });
                 }
                 // The bridge or the tunnel may not exist yet; the next call tries again.

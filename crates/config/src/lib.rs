@@ -1,6 +1,7 @@
 //! Configuration: one YAML file for each process; every field is optional, and flags override
 //! fields.
 
+mod cluster_settings;
 mod jwt;
 
 use std::{
@@ -16,6 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::{ClusterConfig, Ipv6Ranges};
 
+pub use cluster_settings::{ClusterSettings, Section, SettingsRecord};
 pub use jwt::{
     ClaimMapping, ClaimMappings, ClaimRule, ExtraMapping, JwtAuthenticator, JwtIssuer, JwtRules,
     JwtUser, UserRule,
@@ -64,25 +66,25 @@ pub struct ServerConfig {
     pub source: SourceConfig,
     /// The address ranges of the cluster; only those of the first server are used, at `init`.
     pub network: NetworkConfig,
-    /// The addresses of Services of type LoadBalancer; the same on every server.
+    /// The addresses of Services of type LoadBalancer; cluster-wide.
     pub load_balancer: LoadBalancerConfig,
-    /// The source of metrics for HorizontalPodAutoscalers; the same on every server.
+    /// The source of metrics for HorizontalPodAutoscalers; cluster-wide.
     pub autoscaling: AutoscalingConfig,
-    /// Who signs certificates for Ingresses and Gateways; the same on every server.
+    /// Who signs certificates for Ingresses and Gateways; cluster-wide.
     pub acme: AcmeConfig,
-    /// The time limits and intervals of the cluster.
+    /// The time limits and intervals of the cluster; cluster-wide.
     pub timing: TimingConfig,
     /// The log: its heartbeat and elections, the keys that encrypt it, and its size.
     pub raft: RaftConfig,
-    /// The handling of API writes in a namespace without the annotation `mainstay.io/writes`.
+    /// The handling of API writes in a namespace without the annotation `mainstay.io/writes`;
+    /// cluster-wide.
     pub writes: WritesConfig,
     /// The audit log: the requests to this server's API, and the users who sent them.
     pub audit: AuditConfig,
-    /// Who may log in besides the owners of certificates and tokens of the cluster; the same on
-    /// every server.
+    /// Who may log in besides the owners of certificates and tokens of the cluster; cluster-wide.
     #[serde(skip_serializing_if = "AuthenticationConfig::is_empty")]
     pub authentication: AuthenticationConfig,
-    /// The receivers of notices about commits; the same on every server.
+    /// The receivers of notices about commits; cluster-wide.
     pub notify: Vec<NotifyConfig>,
     /// Continue without the lost entries of a damaged log; set only by `mainstay server
     /// --accept-loss`, for one start.
@@ -435,6 +437,36 @@ pub struct TimingConfig {
     pub node_return_seconds: Option<i64>,
 }
 
+/// A time of [`TimingConfig`] that is too short to work.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("timing.{field}: {seconds} is too small: write {seconds_min} or more")]
+pub struct TimingError {
+    field: &'static str,
+    seconds: i64,
+    seconds_min: i64,
+}
+
+impl TimingConfig {
+    /// Refuses negative times, and times with which every node or every commit would fail.
+    pub fn check(&self) -> Result<(), TimingError> {
+        let fields = [
+            // Agents send a heartbeat every 3 seconds.
+            ("nodeSilenceSeconds", self.node_silence_seconds, 4),
+            ("lostNodeSeconds", self.lost_node_seconds, 0),
+            ("eventTtlSeconds", self.event_ttl_seconds, 0),
+            ("commitDeadlineSeconds", self.commit_deadline_seconds, 1),
+            ("evictionIntervalSeconds", self.eviction_interval_seconds, 0),
+            ("nodeReturnSeconds", self.node_return_seconds, 0),
+        ];
+        for (field, seconds, seconds_min) in fields {
+            if let Some(seconds) = seconds.filter(|seconds| *seconds < seconds_min) {
+                return Err(TimingError { field, seconds, seconds_min });
+            }
+        }
+        Ok(())
+    }
+}
+
 impl From<&TimingConfig> for Timing {
     fn from(config: &TimingConfig) -> Self {
         let usual = Self::default();
@@ -468,8 +500,8 @@ pub struct RaftConfig {
     /// absent, the server makes `pki/log.key` in its folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
-    /// Size in MiB of all objects of the cluster from which on nothing new is stored (768); the
-    /// same on every server.
+    /// Size in MiB of all objects of the cluster from which on nothing new is stored (768);
+    /// cluster-wide.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_mebibytes_max: Option<u32>,
 }

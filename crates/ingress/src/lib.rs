@@ -177,7 +177,8 @@ impl Ports {
         let is_beside = at.is_ipv6() && self.at.http.is_ipv4();
         let tls = is_tls.then(|| self.tls.clone());
         let (forwarder, workers) = (self.forwarder.clone(), self.workers.clone());
-        tasks.spawn(Listener { at, is_beside, number, tls, forwarder, workers, stop }.run(tell));
+        let listener = Listener { at, is_beside, number, tls, forwarder, workers, stop };
+        tasks.spawn(supervisor::critical(listener.run(tell)));
     }
 
     /// Opens all ports at the node's IPv6 addresses, too, if they are open at all of its IPv4

@@ -59,7 +59,8 @@ pub fn keys_text(report: &KeysReport) -> String {
              it earlier with `mainstay keys finish`\n"
         );
     }
-    text
+    text + "nodes will reject a cluster restored from an earlier backup: run `mainstay backup` now \
+            and when the replacement has ended\n"
 }
 
 #[cfg(test)]
@@ -90,6 +91,7 @@ mod tests {
             text.contains("old CA: ann, ci\n") && text.contains("mainstay keys finish"),
             "{text}"
         );
+        assert!(text.contains("run `mainstay backup`"), "{text}");
         let last = ReplacementReport { step: "show".into(), ..replacement };
         let text = keys_text(&KeysReport { replacement: Some(last), ..idle });
         assert!(text.contains("3 of 3") && !text.contains("finish"), "{text}");

@@ -449,6 +449,13 @@ pub const METRICS: &[Metric] = &[
     of(
         Server,
         Gauge,
+        "mainstay_driver_oversized_objects",
+        &[],
+        "Objects whose next change is too large for a log entry, in objects",
+    ),
+    of(
+        Server,
+        Gauge,
         "mainstay_driver_round_seconds",
         &[],
         "What the last round of the controllers took, in seconds",
@@ -549,6 +556,13 @@ pub const METRICS: &[Metric] = &[
         "mainstay_reverts_total",
         &["reason"],
         "Commits rolled back after a failed rollout, in commits",
+    ),
+    of(
+        Server,
+        Gauge,
+        "mainstay_settings_mismatch",
+        &["setting"],
+        "Whether a setting of this server differs from the cluster's or cannot be used, 0 or 1",
     ),
     of(
         Server,

@@ -12,10 +12,7 @@ use futures_util::{StreamExt, stream};
 use hyper::{Request, Uri, header};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use model::{GroupKind, Quantity};
-use plan::{
-    ENTRY_COMMANDS_MAX,
-    autoscaler::{self, Figures, Memories, Series},
-};
+use plan::autoscaler::{self, Figures, Memories, Series};
 use serde::Deserialize;
 use state::{Outcome, View};
 use tokio_util::sync::CancellationToken;
@@ -144,16 +141,13 @@ pub(super) async fn run(
             figures = gather(&view, &backend, prometheus.as_ref()) => figures,
         };
         let commands = autoscaler::scale(&store.view(), &figures, &mut memories, clock::now());
-        for entry in commands.chunks(ENTRY_COMMANDS_MAX) {
-            match store.propose(entry.to_vec()).await {
-                Ok(outcomes) => {
-                    let refused = outcomes.iter().filter(|o| matches!(o, Outcome::Refused(_)));
-                    // Another writer changed the workload meanwhile; the next check uses the new
-                    // state.
-                    refused.for_each(|why| tracing::debug!(event = "not scaled", ?why));
-                }
-                Err(error) => tracing::warn!(event = "not scaled", %error),
+        match store.propose_all(commands).await {
+            Ok(outcomes) => {
+                let refused = outcomes.iter().filter(|o| matches!(o, Outcome::Refused(_)));
+                // Another writer changed the workload meanwhile; the next check uses the new state.
+                refused.for_each(|why| tracing::debug!(event = "not scaled", ?why));
             }
+            Err(error) => tracing::warn!(event = "not scaled", %error),
         }
     }
 }
@@ -226,7 +220,7 @@ mod tests {
             .stderr(std::process::Stdio::null())
             .spawn();
         let Ok(child) = started else {
-            eprintln!("skipped: needs prometheus");
+            fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs prometheus");
             return;
         };
         let _running = Running(child);

@@ -44,13 +44,13 @@ use super::{
     dispatch::Dispatch,
     driver::DriverStats,
     export, import,
-    issuers::Issuers,
     keys::Keys,
     nudge::Nudge,
     presence::{self, NodePages, PAGES_PATH},
     preview::{self, Look, Preview},
     receivers::NotifyStats,
     sealed::Opener,
+    settings::Settings,
 };
 use crate::{
     ask_leader::{News, ask_commit, ask_draft},
@@ -76,10 +76,9 @@ pub(super) struct Backend {
     pub(super) drives: Arc<DriverStats>,
     pub(super) hook_secret: Option<Vec<u8>>,
     pub(super) agent_tls: watch::Receiver<Arc<ClientConfig>>,
-    pub(super) writes: api::Writes,
     pub(super) audit: api::Audit,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
-    pub(super) issuers: Issuers,
+    pub(super) settings: Arc<Settings>,
     pub(super) pages: NodePages,
 }
 
@@ -146,6 +145,7 @@ impl api::Backend for Backend {
         let round = count(&self.drives.round_micros) / 1e6;
         let older_keys = self.store.node().needs_older_keys();
         let mut samples = vec![
+            Sample::new("mainstay_driver_oversized_objects", &[], count(&self.drives.oversized)),
             Sample::new("mainstay_driver_round_seconds", &[], round),
             Sample::new("mainstay_driver_rounds_total", &[], count(&self.drives.rounds)),
             Sample::new("mainstay_export_commits_total", &["done"], count(&self.exports.commits)),
@@ -179,7 +179,8 @@ impl api::Backend for Backend {
             tolerated.map(|n| Sample::new("mainstay_raft_losses_tolerated", &[], n as f64)),
         );
         samples.extend(self.agents.samples());
-        samples.extend(self.issuers.samples());
+        samples.extend(self.settings.active().issuers.samples());
+        samples.extend(self.settings.samples());
         for (kind, count) in self.importer.drift.corrected() {
             let count = count as f64;
             samples.push(Sample::new("mainstay_drift_corrections_total", &[&kind], count));
@@ -320,7 +321,7 @@ impl api::Backend for Backend {
     }
 
     fn writes(&self) -> api::Writes {
-        self.writes
+        super::writes(self.settings.active().config.writes)
     }
 
     fn audit(&self) -> api::Audit {
@@ -349,7 +350,7 @@ impl api::Backend for Backend {
     }
 
     fn log_in<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<api::User>> {
-        self.issuers.log_in(token).boxed()
+        async move { self.settings.active().issuers.log_in(token).await }.boxed()
     }
 
     fn token_keys(&self) -> Vec<Value> {

@@ -131,7 +131,8 @@ pub(super) async fn answer(
     let backup = Backup {
         made_at: clock::now(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
-        configuration: serde_json::to_value(&joins.configuration).map_err(unavailable)?,
+        configuration: serde_json::to_value(&joins.settings.active().config)
+            .map_err(unavailable)?,
         ca_certificate: keys.ca.certificate().to_owned(),
         ca_key: keys.ca.key().to_owned(),
         token_key: keys.token_key.pem().to_owned(),

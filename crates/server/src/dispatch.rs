@@ -400,7 +400,7 @@ impl Dispatch {
                 let sent = answers.send(answer).await;
                 sent.map_err(|_| std::io::Error::from(std::io::ErrorKind::BrokenPipe))?;
             }
-            Reply::Propose(command) => drop(self.store.propose(vec![command]).await?),
+            Reply::Propose(command) => drop(self.store.propose(lead::split_report(command)).await?),
             Reply::End(why) => return Err(Error::Protocol(why.to_owned())),
         }
         Ok(())

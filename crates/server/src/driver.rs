@@ -11,12 +11,9 @@ use std::{
 
 use lead::{Agents, Driver, DriverConfig, ServerFacts};
 use model::ClockWatch;
-use plan::{
-    Proposal,
-    cluster::{agent_reports::answering, server_node},
-};
+use plan::cluster::{agent_reports::answering, server_node};
 use raft::{Member, ProposeError};
-use state::{Outcome, View};
+use state::View;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +42,8 @@ pub(super) struct DriverStats {
     pub round_micros: AtomicU64,
     /// The number of commands that State refused.
     pub refusals: AtomicU64,
+    /// The number of objects whose next step is too large for a log entry.
+    pub oversized: AtomicU64,
 }
 
 /// Runs the controllers while this server leads, until `stop`. `address` is where other servers
@@ -64,6 +63,7 @@ pub(super) async fn run(
             let config = Arc::new(DriverConfig { root_ca, ..config.clone() });
             let own = (&config, address, &mut clock_watch);
             lead(&store, &agents, own, &stats, (&mut keys, &stop)).await;
+            stats.oversized.store(0, Ordering::Relaxed);
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -100,6 +100,9 @@ async fn lead(
         clock_watch.note(clock::both());
         let planned = driver.next(&view, &reports, servers, clock::both());
         let planned = reviews.pass(&view, planned, &mut driver);
+        // After the webhooks, which may make objects larger.
+        let planned = driver.fitting(&view, planned, clock::both());
+        stats.oversized.store(driver.oversized_objects() as u64, Ordering::Relaxed);
         if planned.is_empty() {
             if reviews.is_idle() {
                 agents.send_if_modified(|agents| driver.rested(&view, agents));
@@ -119,7 +122,8 @@ async fn lead(
             continue;
         }
         stats.rounds.fetch_add(1, Ordering::Relaxed);
-        let proposed = propose(store, &planned).await;
+        let commands = planned.iter().flat_map(|plan| plan.commands.clone()).collect();
+        let proposed = store.propose_all(commands).await;
         let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
         stats.round_micros.store(took, Ordering::Relaxed);
         match proposed {
@@ -151,13 +155,4 @@ fn servers(store: &Store, own: SocketAddr, view: &View, leading: Duration) -> Se
         addresses: answering(all, id, &store.node().answered(), leading),
         last_heard: server_node::heard(view, id, &silence, clock::now()),
     }
-}
-
-/// Proposes the commands of the plans.
-async fn propose(store: &Store, planned: &[Proposal]) -> Result<Vec<Outcome>, ProposeError> {
-    let mut outcomes = Vec::new();
-    for entry in lead::entries(planned) {
-        outcomes.extend(store.propose(entry).await?);
-    }
-    Ok(outcomes)
 }

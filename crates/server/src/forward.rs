@@ -109,7 +109,8 @@ async fn silence(
     silence::silence(&store).map(Json).ok_or_else(none)
 }
 
-fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
+/// Refuses callers that are not servers.
+pub(super) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
     let trusted = |peer: &Extension<Peer>| peer.groups.iter().any(|g| g == SERVERS_GROUP);
     match peer.is_some_and(trusted) {
         true => Ok(()),

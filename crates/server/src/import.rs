@@ -127,6 +127,15 @@ impl Importer {
         Self { vouched: Some(vouched), keyring: self.keyring.clone(), ..unit }
     }
 
+    /// The spec; that of the main source with the deadline of the cluster's settings.
+    fn current_spec(&self) -> GitSourceSpec {
+        let mut spec = self.spec.clone();
+        if self.name == state::MAIN_SOURCE {
+            spec.deadline_seconds = self.store.settings().config.timing.commit_deadline_seconds;
+        }
+        spec
+    }
+
     /// Sets the keys that open sealed files.
     pub(super) fn opening(self, keyring: Arc<Keyring>) -> Self {
         Self { keyring, ..self }
@@ -431,7 +440,7 @@ impl Importer {
         scope: Scope,
     ) -> Result<Candidate, Error> {
         let (mirror, shared) = (self.mirror.clone(), self.known.clone());
-        let (name, spec) = (self.name.clone(), self.spec.clone());
+        let (name, spec) = (self.name.clone(), self.current_spec());
         let (commit, view, keys) = (commit.clone(), view.clone(), self.keys.clone());
         let (keyring, vouched) = (self.keyring.clone(), self.vouched.clone());
         let read = move || {
@@ -469,7 +478,7 @@ impl Importer {
     /// one.
     async fn tell(&self, tip: Option<&CommitId>, look: Result<(), &Error>) -> Result<(), Error> {
         let look = look.map_err(|error| (reason_of(error), error.to_string()));
-        let source = (self.name.as_str(), &self.spec);
+        let source = (self.name.as_str(), &self.current_spec());
         match tell_source(&self.store.view(), source, tip, look, clock::now())? {
             Some(write) => done(self.store.propose(vec![write]).await?),
             None => Ok(()),

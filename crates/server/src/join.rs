@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use config::{ServerConfig, SourceConfig};
+use config::{ClusterSettings, SourceConfig};
 use model::NodeName;
 use plan::cluster::{
     namesake,
@@ -34,6 +34,7 @@ use super::{
     dispatch::Dispatch,
     keys::Keys,
     members,
+    settings::Settings,
 };
 
 /// Days for which the certificate of a node or a server is valid. It is renewed when a third of the
@@ -111,6 +112,9 @@ pub struct JoinAnswer {
     /// The source that the cluster follows; only for servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<SourceConfig>,
+    /// The cluster-wide settings; only for servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<ClusterSettings>,
 }
 
 /// The request of an administrator for a token.
@@ -176,8 +180,8 @@ pub(super) struct Joins {
     pub(super) source: SourceConfig,
     /// The text of the file that [`DecryptionConfig`](config::DecryptionConfig) names.
     pub(super) age_key: Option<String>,
-    /// The configuration of this server, for backups.
-    pub(super) configuration: ServerConfig,
+    /// The configuration of this server, for backups and for servers that join.
+    pub(super) settings: Arc<Settings>,
 }
 
 /// The routes of joining; to be merged into the API's.
@@ -334,7 +338,7 @@ impl Joins {
         let members = self.store.members().into_iter();
         let addresses: Vec<String> = members.map(|member| host(&member.address)).collect();
         let is_server = |from: IpAddr| from.is_loopback() || addresses.contains(&from.to_string());
-        let names = [&addresses[..], &self.configuration.names].concat();
+        let names = [&addresses[..], &self.settings.active().config.names].concat();
         if from.is_some_and(is_server) || !calls_a_server(node, self.store.view().config(), &names)
         {
             return Ok(());
@@ -367,6 +371,7 @@ impl Joins {
             age_key: self.age_key.clone().filter(|_| is_server),
             servers: self.store.members().into_iter().map(|m| m.address).collect(),
             source: is_server.then(|| self.source.clone()),
+            settings: is_server.then(|| self.settings.cluster()),
         }
     }
 }

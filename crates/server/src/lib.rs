@@ -56,6 +56,7 @@ mod resume;
 mod reviews;
 mod rotation;
 mod sealed;
+mod settings;
 mod signer;
 mod silence;
 mod sources;
@@ -66,7 +67,6 @@ mod vet;
 mod webhooks;
 
 use std::{
-    collections::BTreeSet,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -75,20 +75,20 @@ use std::{
 
 use axum::Router;
 use config::{
-    AuditConfig, AuditLevelConfig, AuthenticationConfig, DecryptionConfig, NotifyConfig,
-    ServerConfig, SourceConfig, TimingConfig, WritesConfig,
+    AuditConfig, AuditLevelConfig, DecryptionConfig, ServerConfig, SourceConfig, WritesConfig,
 };
 use follow::SourceImporter;
 use futures_util::future::BoxFuture;
 use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
 use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
 use model::{CommitId, text};
-use plan::{Hearer, cluster::server_node::ServerMachine};
+use plan::cluster::server_node::ServerMachine;
 use presence::NodePages;
 use raft::{Node, TlsDial};
 use seal::Keyring;
-use state::{Command, MAIN_SOURCE, Quota};
-use tokio::{net::TcpListener, sync::watch, task::JoinSet};
+use state::{Command, MAIN_SOURCE};
+use supervisor::CriticalTasks;
+use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 use trust::KeyFiles;
 
@@ -101,6 +101,7 @@ pub use join::{
 pub use members::{MemberRequest, RemoveRequest};
 pub use resume::{accept_loss, begin_from, view_of_folder};
 pub use rotation::KeysRequest;
+pub use settings::{check_settings, join_settings, with_stored_settings};
 pub use store::Store;
 pub use vet::{Judgement, judge};
 
@@ -168,7 +169,7 @@ pub struct Server {
     /// The address of the metrics.
     pub metrics: SocketAddr,
     stop: CancellationToken,
-    loops: JoinSet<()>,
+    loops: CriticalTasks,
     /// The reason why this server must no longer serve its state, if any.
     wrong: watch::Receiver<Option<String>>,
     pages: NodePages,
@@ -209,7 +210,7 @@ impl Server {
         let api_address = local(&listener, config.listen)?;
         let metrics_address = local(&metrics_listener, config.metrics)?;
 
-        let quota = quota(config)?;
+        let settings = Arc::new(settings::Settings::open(dir, config)?);
         // libgit2's first call reads all roots of trust of the machine; the log is read meanwhile.
         let checked = config.source.clone();
         let remote = tokio::task::spawn_blocking(move || remote(&checked));
@@ -217,22 +218,18 @@ impl Server {
         let dial = keyring.servers();
         let raft_config = raft_config(dir, config, advertised(config, api_address));
         let node = Node::start(raft_config, machine, Arc::new(TlsDial { config: dial })).await?;
-        let store = Store::new(node.clone(), views, keyring.agents(), quota);
+        let store = Store::new(node.clone(), views, keyring.agents(), settings.subscribe());
 
         let mirror = open_mirror(dir, &config.source, remote.await??).await?;
         let stop = CancellationToken::new();
-        let mut loops = JoinSet::new();
+        let mut loops = CriticalTasks::default();
         let reports: driver::SharedAgents = Arc::default();
-        let timing = plan::Timing::from(&config.timing);
-        let pool = config.load_balancer.pool().map_err(Error::Config)?;
-        let prometheus = config.autoscaling.prometheus.as_deref();
-        let prometheus = prometheus.map(autoscale::Prometheus::new).transpose()?;
-        let acme = acme::Acme::new(&config.acme)?;
+        let timing = plan::Timing::from(&settings.active().config.timing);
         let opener = sealed::Opener::new(store.clone(), Arc::new(age_keys(&config.source)?));
         let importer = import::Importer::new(
             store.clone(),
             mirror.clone(),
-            (MAIN_SOURCE, source(&config.source, &config.timing)),
+            (MAIN_SOURCE, source(&config.source)),
             signers(&config.source)?,
         );
         let importer = importer.opening(opener.keyring()).awaiting(timing.node_return_seconds);
@@ -245,9 +242,6 @@ impl Server {
         );
         let sources = sources::Sources::new(store.clone(), dir, mirror.remote(), opener.clone());
         let sources = Arc::new(sources);
-        let exports = Arc::new(export::ExportStats::default());
-        let notices = Arc::new(receivers::NotifyStats::default());
-        let drives = Arc::new(driver::DriverStats::default());
         let branches = Arc::new(tokio::sync::Notify::new());
         let nudge = nudge::Nudge {
             store: store.clone(),
@@ -266,19 +260,17 @@ impl Server {
             mirror: mirror.clone(),
             agents: agents.clone(),
             opener,
-            exports: exports.clone(),
-            notices: notices.clone(),
-            drives: drives.clone(),
+            exports: Arc::default(),
+            notices: Arc::default(),
+            drives: Arc::default(),
             hook_secret: hook_secret(&config.source)?,
             agent_tls: keyring.agents(),
-            writes: writes(config.writes),
             audit: audit(&config.audit)?,
-            issuers: issuers::Issuers::new(&config.authentication)?,
+            settings: settings.clone(),
             keys: keys.clone(),
         });
         let source = config.source.clone();
         let agents_of_joins = agents.clone();
-        let agents_of_orders = agents.clone();
         let age_key = age_text(&source)?;
         let joins = join::Joins {
             store: store.clone(),
@@ -286,12 +278,12 @@ impl Server {
             keys: keys.clone(),
             source,
             age_key,
-            configuration: config.clone(),
+            settings: settings.clone(),
         };
-        let measured = backend.clone();
-        let api::Routers { tls: front, plain: plain_router } = api::routers(backend);
+        let api::Routers { tls: front, plain: plain_router } = api::routers(backend.clone());
         let forwards = forward::router(store.clone(), importer.clone(), nudge);
         let forwards = forwards.merge(forward::pages(pages.clone()));
+        let forwards = forwards.merge(settings::sync::router(settings));
         let rotations = rotation::Rotations {
             store: store.clone(),
             agents: agents.clone(),
@@ -313,7 +305,7 @@ impl Server {
         loops.spawn(plain(metrics_listener, plain_router, stop.clone()));
         set_up(&store, config, setup).await?;
         match config.network.cluster("").map(|network| network.ipv6) {
-            Ok(Some(ranges)) => drop(loops.spawn(ipv6::run(store.clone(), ranges, stop.clone()))),
+            Ok(Some(ranges)) => loops.spawn(ipv6::run(store.clone(), ranges, stop.clone())),
             Ok(None) => {}
             // The cluster has its settings, and goes on with them.
             Err(why) => tracing::warn!(event = "settings not used", why),
@@ -324,19 +316,8 @@ impl Server {
             let telling = stop.clone().run_until_cancelled_owned(telling);
             loops.spawn(async { telling.await.unwrap_or_default() });
         }
-        let driver_config = lead::DriverConfig { timing, pool, ..lead::DriverConfig::default() };
-        loops.spawn(autoscale::run(store.clone(), measured, prometheus, stop.clone()));
-        if let Some(acme) = acme {
-            loops.spawn(acme.run(store.clone(), agents_of_orders, stop.clone()));
-        }
-        loops.spawn(signer::run(store.clone(), keys.clone(), stop.clone()));
-        loops.spawn(driver::run(
-            store.clone(),
-            reports,
-            (driver_config, address),
-            drives,
-            (keys, stop.clone()),
-        ));
+        settings::tasks::spawn(&mut loops, &backend, reports, address, &stop);
+        loops.spawn(signer::run(store.clone(), keys, stop.clone()));
         loops.spawn(rotations.run(stop.clone()));
         loops.spawn(preview::Previewer::new(importer.clone()).run(branches, stop.clone()));
         loops.spawn({
@@ -347,17 +328,8 @@ impl Server {
             let stop = stop.clone();
             async move { sources.run(stop).await }
         });
-        let receivers = receivers(&config.notify)?;
-        let hearer = |to: &NotifyConfig| Hearer { name: to.name.clone(), kind: to.kind };
-        let hearers = config.notify.iter().map(hearer).collect();
-        for receiver in receivers {
-            loops.spawn(receiver.run(store.clone(), notices.clone(), stop.clone()));
-        }
         let main = MAIN_SOURCE.to_owned();
-        loops.spawn(export::take_back(store.clone(), mirror.clone(), main, stop.clone()));
-        let commits_max = config.source.status_commits_max.and_then(std::num::NonZero::new);
-        let exporter = export::Exporter::new(store.clone(), mirror, exports, hearers, commits_max);
-        loops.spawn(exporter.run(stop.clone()));
+        loops.spawn(export::take_back(store.clone(), mirror, main, stop.clone()));
         let (tell, wrong) = watch::channel(None);
         loops.spawn(compare::run(node, tell, stop.clone()));
         let (api, metrics) = (api_address, metrics_address);
@@ -402,7 +374,7 @@ impl Server {
     pub async fn stop(mut self) {
         self.hand_over().await;
         self.stop.cancel();
-        let ended = async { while self.loops.join_next().await.is_some() {} };
+        let ended = self.loops.join_all();
         if tokio::time::timeout(Duration::from_secs(STOP_SECONDS_MAX), ended).await.is_err() {
             tracing::warn!(event = "loops did not end", seconds = STOP_SECONDS_MAX);
             self.loops.abort_all();
@@ -491,17 +463,6 @@ fn raft_config(dir: &Path, config: &ServerConfig, address: SocketAddr) -> raft::
     }
 }
 
-/// How large State may become. With more, a snapshot could exceed the size that others take.
-fn quota(config: &ServerConfig) -> Result<Quota, Error> {
-    let mebibytes = config.raft.state_mebibytes_max.unwrap_or(Quota::MEBIBYTES);
-    if !(1..=Quota::MEBIBYTES).contains(&mebibytes) {
-        let most = Quota::MEBIBYTES;
-        let why = format!("raft.stateMebibytesMax: {mebibytes} does not lie between 1 and {most}");
-        return Err(Error::Config(why));
-    }
-    Ok(Quota::of_mebibytes(mebibytes))
-}
-
 /// The keys of the log are not beside the log: a copy of its folder alone can be read by nobody.
 fn log_keys(dir: &Path, config: &ServerConfig) -> raft::KeyFile {
     match &config.raft.key_file {
@@ -518,20 +479,6 @@ pub fn check_source(config: &SourceConfig) -> Result<(), Error> {
     signers(config)?;
     age_keys(config)?;
     hook_secret(config).map(drop)
-}
-
-/// Refuses identity providers with which no server would start. No other machine is contacted.
-pub fn check_authentication(config: &AuthenticationConfig) -> Result<(), Error> {
-    issuers::Issuers::new(config).map(drop)
-}
-
-/// The receivers of notices, which must have different names.
-fn receivers(config: &[NotifyConfig]) -> Result<Vec<receivers::Receiver>, Error> {
-    let names: BTreeSet<&str> = config.iter().map(|receiver| receiver.name.as_str()).collect();
-    if names.len() < config.len() || names.contains("") {
-        return Err(Error::Config("notify: each receiver needs a name of its own".to_owned()));
-    }
-    config.iter().map(receivers::Receiver::new).collect()
 }
 
 fn signing_key(config: &SourceConfig) -> Result<Option<SigningKey>, Error> {
@@ -689,9 +636,8 @@ fn writes(config: WritesConfig) -> api::Writes {
 }
 
 /// The configured source as the spec of a GitSource.
-fn source(config: &SourceConfig, timing: &TimingConfig) -> GitSourceSpec {
+fn source(config: &SourceConfig) -> GitSourceSpec {
     GitSourceSpec {
-        deadline_seconds: timing.commit_deadline_seconds,
         url: config.url.clone(),
         reference: config.reference.clone(),
         path: config.path.clone(),

@@ -209,8 +209,8 @@ impl<'a> OpenBases<'a> {
         self.open.get(base)?.as_ref().ok().map(|(_, commit)| commit)
     }
 
-    /// The reason why a base is missing, when the reason may pass.
-    pub(super) fn may_come(&self, base: &RemoteBase) -> Option<&str> {
+    /// The reason why a base is missing, if a later attempt may succeed.
+    pub(super) fn transient_failure(&self, base: &RemoteBase) -> Option<&str> {
         match self.open.get(base)? {
             Err(Failure::Later(why)) => Some(why),
             _ => None,

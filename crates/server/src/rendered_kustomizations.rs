@@ -222,8 +222,8 @@ impl RenderedKustomizations {
         for path in seen.keys() {
             self.readers.entry(path.clone()).or_default().insert(folder.clone());
         }
-        let may_come = |why: &str| result.problems.iter().find(|p| p.message.contains(why));
-        let waits = wanted.iter().find_map(|base| may_come(open.may_come(base)?)).cloned();
+        let waits = wanted.iter().find_map(|base| open.transient_failure(base));
+        let waits = waits.map(|why| problem_of_base(&result.problems, &result.path, why));
         let at = |base: RemoteBase| (open.commit(&base).cloned(), base);
         let bases = wanted.into_iter().map(at).map(|(commit, base)| (base, commit)).collect();
         let root = Root { path: result.path.clone(), seen, bases, waits };
@@ -231,6 +231,17 @@ impl RenderedKustomizations {
         manifests.put(Arc::new(result), touched);
         Ok(())
     }
+}
+
+/// The problem that shows why a kustomization waits for a base: the one at the line that names the
+/// base, if it is among the reported ones.
+fn problem_of_base(problems: &[Problem], file: &str, why: &str) -> Problem {
+    let located = problems.iter().find(|problem| problem.message.contains(why)).cloned();
+    located.unwrap_or_else(|| Problem {
+        file: file.into(),
+        message: why.into(),
+        ..Problem::default()
+    })
 }
 
 impl Root {

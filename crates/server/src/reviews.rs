@@ -62,7 +62,7 @@ impl Reviews {
                 self.open.insert(of);
                 let (caller, view, sender) =
                     (self.caller.clone(), view.clone(), self.sender.clone());
-                tokio::spawn(async move {
+                supervisor::spawn(async move {
                     let reviewed = review(&caller, &view, proposal).await;
                     // The receiver is gone if this server no longer leads.
                     sender.send(reviewed).ok();

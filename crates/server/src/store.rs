@@ -1,14 +1,14 @@
 //! The log and the Views in one handle.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use model::{RequestId, Revision};
 use raft::{FORMAT_MIN, Member, Node, NodeId, ProposeError, ReadError, Role};
 use rustls::ClientConfig;
-use state::{Command, Draft, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, View};
+use state::{Command, Draft, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, Refusal, View};
 use tokio::sync::watch;
 
-use super::{clock, machine::StateMachine};
+use super::{clock, machine::StateMachine, settings::ActiveSettings};
 use crate::ask_leader::ask;
 
 /// Most attempts to propose an entry whose result is uncertain. Each attempt waits for an election
@@ -28,7 +28,7 @@ pub struct Store {
     views: watch::Receiver<View>,
     /// The TLS settings for requests to other servers.
     tls: watch::Receiver<Arc<ClientConfig>>,
-    quota: Quota,
+    settings: watch::Receiver<Arc<ActiveSettings>>,
 }
 
 impl Store {
@@ -36,14 +36,19 @@ impl Store {
         node: Node<StateMachine>,
         views: watch::Receiver<View>,
         tls: watch::Receiver<Arc<ClientConfig>>,
-        quota: Quota,
+        settings: watch::Receiver<Arc<ActiveSettings>>,
     ) -> Self {
-        Self { node, views, tls, quota }
+        Self { node, views, tls, settings }
     }
 
     /// How large State may become.
     pub(super) fn quota(&self) -> Quota {
-        self.quota
+        self.settings.borrow().quota
+    }
+
+    /// The configuration of this server, with the cluster-wide settings that apply now.
+    pub(super) fn settings(&self) -> Arc<ActiveSettings> {
+        self.settings.borrow().clone()
     }
 
     /// The newest View of this server.
@@ -92,13 +97,40 @@ impl Store {
         self.node.read_barrier().await.map(drop)
     }
 
-    /// Proposes commands of the cluster's own work in one entry, and returns their outcomes once
-    /// they are applied. On a follower this fails with [`ProposeError::NotLeader`].
+    /// Proposes commands of the cluster's own work, in one entry if they fit, and returns their
+    /// outcomes once they are applied. On a follower this fails with [`ProposeError::NotLeader`].
     ///
     /// An entry whose result is uncertain is proposed again with the same request id, so it is
     /// applied only once. When another server leads by then, the result stays uncertain.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
+        if commands.len() > 1 && !lead::fit_in_entry(&commands) {
+            return self.propose_all(commands).await;
+        }
         self.write(commands, Purpose::Upkeep).await
+    }
+
+    /// As [`propose`](Self::propose), in as many entries as the commands need. A command that is
+    /// too large for an entry or for State is refused alone, so it holds up no other, such as a
+    /// deletion. After an error, earlier entries may have been applied.
+    pub(super) async fn propose_all(
+        &self,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Outcome>, ProposeError> {
+        let (mut entries, mut outcomes) = (VecDeque::from(lead::entries(commands)), Vec::new());
+        while let Some(entry) = entries.pop_front() {
+            match self.write(entry.clone(), Purpose::Upkeep).await {
+                Ok(more) => outcomes.extend(more),
+                Err(ProposeError::NoRoom(_) | ProposeError::TooLarge { .. }) if entry.len() > 1 => {
+                    entry.into_iter().rev().for_each(|command| entries.push_front(vec![command]));
+                }
+                Err(error @ (ProposeError::NoRoom(_) | ProposeError::TooLarge { .. })) => {
+                    tracing::warn!(event = "command not proposed", %error);
+                    outcomes.push(Outcome::Refused(Refusal::Exhausted(error.to_string())));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(outcomes)
     }
 
     /// Proposes the commands, and merges them again while their objects change meanwhile.
@@ -107,7 +139,7 @@ impl Store {
         commands: Vec<Command>,
         purpose: Purpose,
     ) -> Result<Vec<Outcome>, ProposeError> {
-        let mut draft = Draft::new(self.quota.without_events(&self.view(), commands));
+        let mut draft = Draft::new(self.quota().without_events(&self.view(), commands));
         loop {
             let bytes = self.encoded(&draft, purpose)?;
             let outcomes = match purpose {
@@ -183,7 +215,7 @@ impl Store {
     fn encoded(&self, draft: &Draft, purpose: Purpose) -> Result<Vec<u8>, ProposeError> {
         let (view, id, at) = (self.view(), RequestId(rand::random()), clock::now());
         let entry = draft.entry(&view, id, at, self.node.format());
-        if let Some(why) = self.quota.refusal(&view, &entry.commands, purpose) {
+        if let Some(why) = self.quota().refusal(&view, &entry.commands, purpose) {
             return Err(ProposeError::NoRoom(why));
         }
         let bytes = encoded(&entry)?;

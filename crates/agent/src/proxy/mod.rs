@@ -129,7 +129,7 @@ impl Proxy {
         let (desired, wanted) = watch::channel(None);
         let (tell, report) = watch::channel(Report::default());
         let nudge = Arc::new(Notify::new());
-        let task = tokio::spawn(Loop::new(config, wanted, tell, nudge.clone()).run());
+        let task = supervisor::spawn(Loop::new(config, wanted, tell, nudge.clone()).run());
         Self { desired, report, nudge, task }
     }
 

@@ -22,7 +22,8 @@ use node::{
     image_sweep::{ImageRules, ImageUses},
     pressure::{Condition, EvictionRules, HARD_GRACE, Pressure, Shortage, Signal, Supply},
 };
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use supervisor::CriticalTasks;
+use tokio::{sync::watch, time::sleep};
 
 pub(crate) use self::measure::folder_bytes;
 pub use self::pulled::PulledImages;
@@ -88,7 +89,7 @@ impl Upkeep {
     }
 
     /// Runs the loop in a task of `tasks`.
-    pub fn start(mut self, tasks: &mut JoinSet<()>, stop: tokio_util::sync::CancellationToken) {
+    pub fn start(mut self, tasks: &mut CriticalTasks, stop: tokio_util::sync::CancellationToken) {
         tasks.spawn(async move {
             let run = async {
                 loop {

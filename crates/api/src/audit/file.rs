@@ -79,7 +79,8 @@ impl Audit {
         let (lines, queue) = mpsc::channel(QUEUE_EVENTS_MAX);
         let (level, counts) = (settings.level, Arc::new(Counts::default()));
         let writer = Writer::open(settings, counts.clone())?;
-        std::thread::Builder::new().name("audit".to_owned()).spawn(|| writer.run(queue))?;
+        let write = || supervisor::critical_thread("audit", || writer.run(queue));
+        std::thread::Builder::new().name("audit".to_owned()).spawn(write)?;
         Ok(Self(Some(Arc::new(Queue { lines, level, counts }))))
     }
 

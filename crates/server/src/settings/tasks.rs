@@ -1,0 +1,111 @@
+//! Runs the loops that depend on cluster-wide settings, and restarts one when its settings change.
+
+use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
+
+use config::Section;
+use futures_util::future::{OptionFuture, join_all};
+use plan::Hearer;
+use supervisor::CriticalTasks;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::{ActiveSettings, check, error_chain, sync};
+use crate::{Error, acme::Acme, autoscale, backend::Backend, driver, export::Exporter};
+
+/// The time until a loop is started again whose files could not be read.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// Spawns the exchange of settings and the loops that depend on them. `address` is where other
+/// servers reach this one.
+pub(crate) fn spawn(
+    loops: &mut CriticalTasks,
+    server: &Arc<Backend>,
+    reports: driver::SharedAgents,
+    address: SocketAddr,
+    stop: &CancellationToken,
+) {
+    let (sender, synced) = watch::channel(false);
+    let exchanging = sync::run(server.settings.clone(), server.store.clone(), sender);
+    let exchanging = stop.clone().run_until_cancelled_owned(supervisor::critical(exchanging));
+    loops.spawn(async { exchanging.await.unwrap_or_default() });
+
+    let restarter = Restarter { server: server.clone(), synced, stop: stop.clone() };
+    let sections = &[Section::LoadBalancer, Section::Quota, Section::Timing];
+    loops.spawn(restarter.clone().run(sections, move |server, active, stop| {
+        let config = lead::DriverConfig {
+            timing: (&active.config.timing).into(),
+            pool: active.config.load_balancer.pool().map_err(Error::Config)?,
+            quota: active.quota,
+            ..lead::DriverConfig::default()
+        };
+        let (store, stats, keys) =
+            (server.store.clone(), server.drives.clone(), server.keys.clone());
+        Ok(driver::run(store, reports.clone(), (config, address), stats, (keys, stop)))
+    }));
+    loops.spawn(restarter.clone().run(&[Section::Autoscaling], |server, active, stop| {
+        let prometheus = check::prometheus(&active.config)?;
+        Ok(autoscale::run(server.store.clone(), server.clone(), prometheus, stop))
+    }));
+    loops.spawn(restarter.clone().run(&[Section::Acme], |server, active, stop| {
+        let (store, agents) = (server.store.clone(), server.agents.clone());
+        let ordering = Acme::new(&active.config.acme)?.map(|acme| acme.run(store, agents, stop));
+        Ok(OptionFuture::from(ordering))
+    }));
+    loops.spawn(restarter.clone().run(&[Section::Notify], |server, active, stop| {
+        let receivers = check::receivers(&active.config.notify)?.into_iter();
+        let (store, stats) = (&server.store, &server.notices);
+        Ok(join_all(receivers.map(|one| one.run(store.clone(), stats.clone(), stop.clone()))))
+    }));
+    loops.spawn(restarter.run(&[Section::Notify], |server, active, stop| {
+        let notify = active.config.notify.iter();
+        let hearers = notify.map(|to| Hearer { name: to.name.clone(), kind: to.kind }).collect();
+        let commits_max = active.config.source.status_commits_max.and_then(NonZero::new);
+        let (store, mirror) = (server.store.clone(), server.mirror.clone());
+        Ok(Exporter::new(store, mirror, server.exports.clone(), hearers, commits_max).run(stop))
+    }));
+}
+
+#[derive(Clone)]
+struct Restarter {
+    server: Arc<Backend>,
+    /// Whether this server has asked the others for their settings. One that was down must not
+    /// lead with outdated ones.
+    synced: watch::Receiver<bool>,
+    stop: CancellationToken,
+}
+
+impl Restarter {
+    /// Runs the loop that `start` makes, until `stop`. When one of `sections` changes, the loop is
+    /// cancelled by its token, and started again once it has ended.
+    async fn run<F: Future<Output: Send>>(
+        mut self,
+        sections: &'static [Section],
+        start: impl Fn(&Arc<Backend>, &ActiveSettings, CancellationToken) -> Result<F, Error>,
+    ) {
+        if self.synced.wait_for(|synced| *synced).await.is_err() {
+            return;
+        }
+        let values = |active: &ActiveSettings| -> Vec<_> {
+            sections.iter().map(|section| section.value(&active.config)).collect()
+        };
+        let mut settings = self.server.settings.subscribe();
+        while !self.stop.is_cancelled() {
+            let active = settings.borrow_and_update().clone();
+            let (before, token) = (values(&active), self.stop.child_token());
+            let task = match start(&self.server, &active, token.clone()) {
+                Ok(task) => supervisor::critical(task),
+                Err(error) => {
+                    tracing::error!(event = "loop not started", error = error_chain(error));
+                    self.stop.run_until_cancelled(tokio::time::sleep(RETRY_AFTER)).await;
+                    continue;
+                }
+            };
+            let changed = async { settings.wait_for(|now| values(now) != before).await.is_ok() };
+            let cancel_on_change = async {
+                token.run_until_cancelled(changed).await;
+                token.cancel();
+            };
+            tokio::join!(task, cancel_on_change);
+        }
+    }
+}
