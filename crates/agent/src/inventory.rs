@@ -1,7 +1,7 @@
 //! The folders of claims on the node and in its trash, kept in step with the volumes that the
 //! servers send. `node::trash` decides.
 
-use std::{collections::BTreeMap, io};
+use std::io;
 
 use model::{Objects, TrashedFolder, VolumeFolder};
 use node::{
@@ -10,7 +10,7 @@ use node::{
 };
 use tokio::task::spawn_blocking;
 
-use super::{claim_folders::ClaimFolders, clock};
+use super::{claim_folders::ClaimFolders, clock, volume_limits::VolumeLimits};
 
 /// The folders of claims, as last read from the disk.
 pub(super) struct Inventory {
@@ -20,8 +20,8 @@ pub(super) struct Inventory {
     trash: Vec<TrashedFolder>,
     /// The reason why the sizes of claims are not held; `None` where they are.
     why_unlimited: Option<String>,
-    /// The sizes to which the folders were limited last, by id.
-    sizes: BTreeMap<String, u64>,
+    /// The sizes to which the folders are limited, by id.
+    sizes: VolumeLimits,
 }
 
 impl Inventory {
@@ -79,19 +79,13 @@ impl Inventory {
     /// Holds the folders to the sizes of their claims, which may have grown. Runs in the
     /// background: the first limit of a folder takes as long as it has files.
     pub(super) fn limit(&mut self, objects: &Objects) {
-        let sizes = volumes::sizes(objects, &self.held);
-        if self.why_unlimited.is_some() || sizes == self.sizes {
+        if self.why_unlimited.is_some() {
             return;
         }
-        self.sizes.clone_from(&sizes);
-        let folders = self.folders.clone();
-        spawn_blocking(move || {
-            for (id, bytes) in sizes {
-                if let Err(error) = folders.limit(&id, bytes) {
-                    tracing::warn!(event = "volume not limited", volume = id, bytes, %error);
-                }
-            }
-        });
+        if let Some(change) = self.sizes.change_to(volumes::sizes(objects, &self.held)) {
+            let folders = self.folders.clone();
+            spawn_blocking(move || change.apply(|id, bytes| folders.limit(id, bytes)));
+        }
     }
 }
 

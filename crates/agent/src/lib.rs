@@ -52,6 +52,7 @@ pub mod traffic;
 pub mod tunnel;
 pub mod upkeep;
 pub mod usage;
+mod volume_limits;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -92,7 +93,6 @@ use node::{
 use tokio::{
     net::TcpListener,
     sync::{Notify, mpsc, watch},
-    task::JoinSet,
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
@@ -253,7 +253,7 @@ pub struct Health {
 /// A running agent. When it is dropped, the node's containers, rules and names stay.
 pub struct Agent {
     stop: CancellationToken,
-    tasks: JoinSet<()>,
+    tasks: supervisor::CriticalTasks,
     pods: PodsHandle<Machine>,
     /// Whether the machine shuts down.
     leaving: watch::Sender<bool>,
@@ -314,7 +314,7 @@ impl Agent {
         let settings = Settings { node: facts.node.clone(), dns: PodDns::default(), range: None };
         let (pods, observations, pods_task) = driver::start(machine, settings);
         let (tell, health) = watch::channel(Health::default());
-        let mut tasks = JoinSet::new();
+        let mut tasks = supervisor::CriticalTasks::default();
         let loads = Arc::<Loads>::default();
         let names = Arc::<dns::Context>::default();
         let ingress = options.ingress.map(|at| Ingress::start(at, stop.clone())).transpose()?;
@@ -473,7 +473,7 @@ impl Agent {
     /// Stops the agent's loops; everything on the node stays as it is.
     pub async fn stop(mut self) {
         self.stop.cancel();
-        while self.tasks.join_next().await.is_some() {}
+        self.tasks.join_all().await;
     }
 }
 
@@ -605,7 +605,8 @@ impl Main {
         let (news_tell, mut news) = mpsc::channel(REPORTS_MAX);
         let (hello_tell, hello) = watch::channel(self.hello());
         let current_hello = move || hello.borrow().clone();
-        let dialing = tokio::spawn(session::run(tls, servers, current_hello, news_tell, to_send));
+        let dialing =
+            supervisor::spawn(session::run(tls, servers, current_hello, news_tell, to_send));
         let mut images_at = Instant::now() + IMAGES_EVERY;
         let mut files_at = Instant::now() + FILES_EVERY;
         loop {
@@ -1123,6 +1124,8 @@ impl Main {
     }
 
     fn report_all(&mut self, reports: &mpsc::Sender<ToServer>) {
+        // The hello has the status from before the dial, and a full queue may have dropped one.
+        self.report_node(reports);
         let pods: Vec<ObservedPod> =
             self.latest.values().filter_map(|pod| self.as_shown(pod)).collect();
         if !pods.is_empty() {

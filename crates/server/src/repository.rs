@@ -51,7 +51,7 @@ impl Importer {
             mirror: self.mirror.clone(),
             view: view.clone(),
             source: self.name.clone(),
-            spec: self.spec.clone(),
+            spec: self.current_spec(),
             keyring: self.keyring.clone(),
             quota: self.store.quota(),
             rendered: self.known.lock().unwrap_or_else(PoisonError::into_inner).clone(),

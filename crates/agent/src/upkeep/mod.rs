@@ -25,9 +25,9 @@ use node::{
     pressure::{Condition, EvictionRules, HARD_GRACE, Pressure, Shortage, Signal, Supply},
     trash::Retention,
 };
+use supervisor::CriticalTasks;
 use tokio::{
     sync::{Notify, watch},
-    task::JoinSet,
     time::sleep,
 };
 
@@ -107,7 +107,7 @@ impl Upkeep {
     }
 
     /// Runs the loop in a task of `tasks`.
-    pub fn start(mut self, tasks: &mut JoinSet<()>, stop: tokio_util::sync::CancellationToken) {
+    pub fn start(mut self, tasks: &mut CriticalTasks, stop: tokio_util::sync::CancellationToken) {
         tasks.spawn(async move {
             let run = async {
                 loop {

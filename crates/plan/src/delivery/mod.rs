@@ -41,6 +41,7 @@ pub(super) mod rollout;
 mod deletion;
 mod evidence;
 mod hook_selection;
+mod removal_parts;
 mod revert;
 mod revert_safety;
 mod rollout_status;
