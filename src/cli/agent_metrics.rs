@@ -7,9 +7,12 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    agent::usage::{Look, Vitals},
+    agent::{
+        claim_folders::FolderSpace,
+        usage::{Look, Vitals},
+    },
     api,
-    report::Sample,
+    report::{Sample, kubelet::KUBELET},
 };
 
 /// The phases of pods, each of which has a series from the start.
@@ -19,7 +22,7 @@ const PHASES: [&str; 5] = ["Failed", "Pending", "Running", "Succeeded", "Unknown
 pub(super) async fn serve(listener: TcpListener, vitals: Vitals, stop: CancellationToken) {
     let source = move || {
         let vitals = vitals.clone();
-        async move { samples(&vitals.look().await) }.boxed()
+        async move { [samples(&vitals.look().await), space(&vitals).await].concat() }.boxed()
     };
     let served = axum::serve(listener, api::metrics_router(Arc::new(source)))
         .with_graceful_shutdown(stop.cancelled_owned());
@@ -38,6 +41,34 @@ fn samples(look: &Look) -> Vec<Sample> {
         samples.push(Sample::new("container_memory_working_set_bytes", &labels, memory));
     }
     samples
+}
+
+/// The space of the node's disks and of its claims.
+pub(super) async fn space(vitals: &Vitals) -> Vec<Sample> {
+    let mut samples: Vec<Sample> = vitals.volumes().await.iter().flat_map(of_volume).collect();
+    for (disk, supply) in vitals.disks() {
+        let sample = |name, bytes: u64| Sample::new(name, &[disk], bytes as f64);
+        samples.push(sample("mainstay_agent_disk_available_bytes", supply.available));
+        samples.push(sample("mainstay_agent_disk_capacity_bytes", supply.capacity));
+    }
+    samples
+}
+
+/// The space of a claim's volume.
+fn of_volume(space: &FolderSpace) -> [Sample; 6] {
+    let labels = [space.folder.namespace.as_str(), &space.folder.claim];
+    let (files, files_free) = space.files;
+    let sample = |name: &str, value: u64| {
+        Sample::on(KUBELET, &format!("kubelet_volume_stats_{name}"), &labels, value as f64)
+    };
+    [
+        sample("available_bytes", space.free_bytes),
+        sample("capacity_bytes", space.size_bytes),
+        sample("inodes", files),
+        sample("inodes_free", files_free),
+        sample("inodes_used", files.saturating_sub(files_free)),
+        sample("used_bytes", space.size_bytes.saturating_sub(space.free_bytes)),
+    ]
 }
 
 /// The agent's own samples.

@@ -9,7 +9,6 @@ use futures_util::{FutureExt, future::BoxFuture};
 use super::{agent_metrics, part_logs};
 use crate::{
     agent::{
-        claim_folders::FolderSpace,
         rates::Counts,
         traffic::{Counters, Traffic},
         usage::{Look, RootDisk, Running, Usage, Vitals},
@@ -31,7 +30,7 @@ pub(super) fn pages(vitals: &Vitals) -> Router {
     let kubelet = source(|vitals| {
         async move {
             let mut samples = kubelet(vitals.machine().node.name.as_str(), &vitals.look().await);
-            samples.extend(vitals.volumes().await.iter().flat_map(of_volume));
+            samples.extend(agent_metrics::space(&vitals).await);
             samples
         }
         .boxed()
@@ -68,23 +67,6 @@ pub(super) fn running(node: &str, look: &Look) -> [Sample; 3] {
         Sample::on(KUBELET, "kubelet_node_name", &[node], 1.0),
         Sample::on(KUBELET, "kubelet_running_containers", &["running"], containers),
         Sample::on(KUBELET, "kubelet_running_pods", &[], pods as f64),
-    ]
-}
-
-/// The space of a claim's volume.
-fn of_volume(space: &FolderSpace) -> [Sample; 6] {
-    let labels = [space.folder.namespace.as_str(), &space.folder.claim];
-    let (files, files_free) = space.files;
-    let sample = |name: &str, value: u64| {
-        Sample::on(KUBELET, &format!("kubelet_volume_stats_{name}"), &labels, value as f64)
-    };
-    [
-        sample("available_bytes", space.free_bytes),
-        sample("capacity_bytes", space.size_bytes),
-        sample("inodes", files),
-        sample("inodes_free", files_free),
-        sample("inodes_used", files.saturating_sub(files_free)),
-        sample("used_bytes", space.size_bytes.saturating_sub(space.free_bytes)),
     ]
 }
 

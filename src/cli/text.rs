@@ -5,8 +5,9 @@ use crate::{
     api::talk::CheckLine,
     model::{MAIN_SOURCE, text::count_of},
     report::{
-        ClaimLine, ClusterStatus, CommitLine, EventLine, LogFacts, Member, MoveLine, ObstacleLine,
-        RebalanceReport, SecurityLine, WaitOutcome, WaitReport, WhyStep, amounts, state_word,
+        ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts, Member, MoveLine,
+        ObstacleLine, RebalanceReport, SecurityLine, WaitOutcome, WaitReport, WhyStep, amounts,
+        state_word,
     },
 };
 
@@ -49,8 +50,14 @@ fn lines_of(row: &[String]) -> Vec<Vec<String>> {
 /// Most files of other programs that `vet` names, so that the line stays readable.
 const LEFT_ALONE_MAX: usize = 10;
 
+/// Most workloads that are down, and most other faults, that `status` names: the commit and the
+/// nodes stay on the screen.
+const FAULTS_MAX: usize = 10;
+
 pub(super) fn status(status: &ClusterStatus) -> String {
-    let mut text = match (&status.commit, status.state) {
+    let (down, others): (Vec<_>, Vec<_>) = status.unhealthy.iter().partition(|line| line.is_down());
+    let mut text = faults(&down);
+    text += &match (&status.commit, status.state) {
         (Some(commit), Some(state)) => {
             let word = state_word(state);
             // A reason that only repeats the state is left out, as in `Healthy: Healthy`.
@@ -68,6 +75,7 @@ pub(super) fn status(status: &ClusterStatus) -> String {
     {
         text += &format!("running {} {}\n", short(&running.commit), state_word(running.state));
     }
+    text += &faults(&others);
     for freeze in &status.freezes {
         let only = match freeze.only.as_slice() {
             [] => String::new(),
@@ -100,6 +108,15 @@ pub(super) fn status(status: &ClusterStatus) -> String {
     }
     if !status.log.members.is_empty() {
         text += &format!("\n{}", servers(&status.log));
+    }
+    text
+}
+
+/// A line for each object that is not healthy.
+fn faults(lines: &[&HealthLine]) -> String {
+    let mut text: String = lines.iter().take(FAULTS_MAX).map(|l| l.sentence() + "\n").collect();
+    if lines.len() > FAULTS_MAX {
+        text += &format!("and {} more: `-o json` lists all\n", lines.len() - FAULTS_MAX);
     }
     text
 }
@@ -141,7 +158,10 @@ pub(super) fn servers(log: &LogFacts) -> String {
         _ if !member.voter => "Catches up".to_owned(),
         _ => "Follows".to_owned(),
     };
-    let row = |member: &Member| vec![member.address.clone(), state(member), member.id.clone()];
+    let row = |member: &Member| {
+        let impaired = if member.impaired { ", disk full or log in repair" } else { "" };
+        vec![member.address.clone(), state(member) + impaired, member.id.clone()]
+    };
     let rows: Vec<_> = log.members.iter().map(row).collect();
     let text = table(&["SERVER", "STATE", "ID"], &rows);
     let more = match (&unwritable, log.losses_tolerated.unwrap_or_default()) {
@@ -160,10 +180,11 @@ fn node(node: &crate::report::NodeSummary) -> Vec<String> {
         (true, false) => "Ready,SchedulingDisabled",
         (false, _) => "NotReady",
     };
+    let state = [&[state.to_owned()], &node.pressure[..]].concat().join(",");
     let leave = |seconds| format!("{state}, pods leave in {seconds} s");
     vec![
         node.name.clone(),
-        node.pods_leave_in_seconds.map_or(state.to_owned(), leave),
+        node.pods_leave_in_seconds.map_or(state.clone(), leave),
         node.pods.to_string(),
         of(amounts::cores, node.requested_cpu_milli, node.allocatable_cpu_milli),
         of(amounts::bytes, node.requested_memory_bytes, node.allocatable_memory_bytes),

@@ -74,6 +74,11 @@ fn a_leader_whose_disk_is_full_lets_another_lead() {
     until("server 1 says why", || {
         (w.metric(1, "mainstay_raft_storage_full") == Some(1.0)).then_some(())
     });
+    until("the others count server 1 as lost", || {
+        let log = &w.status(next)?["log"];
+        let impaired = log["members"].as_array()?.iter().filter(|m| m["impaired"] == true).count();
+        (impaired == 1 && log["lossesTolerated"] == 0).then_some(())
+    });
     for n in 0..3 {
         last = w.push(&[("c.yaml", &config_map("c", 10 + n))], &format!("more {n}"));
         w.healthy(next, &last);

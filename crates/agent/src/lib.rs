@@ -314,6 +314,9 @@ impl Agent {
         let names = Arc::<dns::Context>::default();
         let ingress = options.ingress.map(|at| Ingress::start(at, stop.clone())).transpose()?;
         let port_states = ingress.as_ref().map(Ingress::report);
+        let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
+        let upkeep = Upkeep::new(rules, dir, pods.clone());
+        let conditions = upkeep.conditions();
         let vitals = Vitals {
             docker: docker.clone(),
             health,
@@ -325,11 +328,9 @@ impl Agent {
             traffic: traffic::Counter::new(docker.clone()),
             machine: Arc::new(facts.clone()),
             requests: ingress.as_ref().map(Ingress::counts),
+            supplies: upkeep.supplies(),
             claims: options.claims(),
         };
-        let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
-        let upkeep = Upkeep::new(rules, dir, pods.clone());
-        let conditions = upkeep.conditions();
         upkeep.start(&mut tasks, stop.clone());
         let router = serve::router(
             pods.clone(),

@@ -25,6 +25,7 @@ use ingress::{Counts, Series};
 use k8s_openapi::api::core::v1::PodStatus;
 use model::Timestamp;
 use node::{
+    pressure::{Signal, Supply},
     probe::{Kind, Outcome},
     rules::Refusals,
 };
@@ -252,6 +253,7 @@ pub struct Vitals {
     pub(super) traffic: traffic::Counter,
     pub(super) machine: Arc<MachineFacts>,
     pub(super) requests: Option<Arc<Counts>>,
+    pub(super) supplies: watch::Receiver<BTreeMap<Signal, Supply>>,
     pub(super) claims: ClaimFolders,
 }
 
@@ -301,6 +303,13 @@ impl Vitals {
                 Vec::new()
             }
         }
+    }
+
+    /// The space of the disks on which evictions depend, under the kubelet's names for them.
+    pub fn disks(&self) -> Vec<(&'static str, Supply)> {
+        let supplies = self.supplies.borrow();
+        let disks = [("nodefs", Signal::PodDisk), ("imagefs", Signal::ImageDisk)].into_iter();
+        disks.filter_map(|(name, signal)| Some((name, *supplies.get(&signal)?))).collect()
     }
 
     /// The facts of the machine, from the start of the agent.

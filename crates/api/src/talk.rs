@@ -497,7 +497,7 @@ fn speaker<'a>(view: &'a View, object: &'a Object) -> Option<(&'a Key, &'a Pod, 
         let status = pod.view::<Pod>().and_then(|pod| pod.status.as_ref());
         status.is_some_and(|status| status.phase.as_deref() == Some("Running"))
     };
-    pods.sort_by_key(|pod| (pod.is_terminating(), !report::health(pod).settled, !runs(pod)));
+    pods.sort_by_key(|pod| (pod.is_terminating(), !report::own_health(pod).settled, !runs(pod)));
     let node = |pod: &Pod| pod.spec.as_ref()?.node_name.as_deref().map(NodeName::new);
     let bound = |o: &'a Object| {
         let pod = o.view::<Pod>()?;

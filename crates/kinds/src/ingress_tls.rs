@@ -6,6 +6,8 @@ use k8s_openapi::api::{core::v1::Secret, networking::v1::Ingress};
 use model::{Key, Object, Seal, Timestamp};
 use x509_parser::{pem::Pem, time::ASN1Time};
 
+use crate::ingress_key::{self, KeyMatch};
+
 /// A certificate with its key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TlsSecret {
@@ -31,10 +33,23 @@ pub enum TlsFault {
     NoCertificate,
     /// The key is missing or unreadable.
     NoKey,
+    /// The key belongs to another certificate.
+    WrongKey,
+    /// The proxy cannot sign with a key of this type or size.
+    UnsupportedKey,
+    /// The certificate has expired. The proxy still shows it, so [`tls_secret`] accepts it.
+    Expired,
 }
 
 impl TlsFault {
-    const ALL: [Self; 3] = [Self::Missing, Self::NoCertificate, Self::NoKey];
+    const ALL: [Self; 6] = [
+        Self::Missing,
+        Self::NoCertificate,
+        Self::NoKey,
+        Self::WrongKey,
+        Self::UnsupportedKey,
+        Self::Expired,
+    ];
 
     /// The fault in one word, as in the reason of an event.
     pub fn reason(self) -> &'static str {
@@ -42,6 +57,9 @@ impl TlsFault {
             Self::Missing => "SecretMissing",
             Self::NoCertificate => "CertificateBroken",
             Self::NoKey => "KeyBroken",
+            Self::WrongKey => "KeyMismatch",
+            Self::UnsupportedKey => "KeyUnsupported",
+            Self::Expired => "CertificateExpired",
         }
     }
 
@@ -56,6 +74,11 @@ impl TlsFault {
             Self::Missing => "is not there",
             Self::NoCertificate => "has no certificate in tls.crt that can be read",
             Self::NoKey => "has no private key in tls.key that can be read",
+            Self::WrongKey => "has a key in tls.key that does not match the certificate in tls.crt",
+            Self::UnsupportedKey => {
+                "has a key that is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
+            }
+            Self::Expired => "has a certificate in tls.crt that has expired",
         };
         format!("Secret {secret} {fault}: its hosts have no certificate that clients trust")
     }
@@ -72,14 +95,17 @@ pub fn tls_secret(object: Option<&Object>) -> Result<TlsSecret, TlsFault> {
         return Ok(TlsSecret { chain, key });
     }
     let blocks = |bytes: &[u8]| Pem::iter_from_buffer(bytes).collect::<Result<Vec<Pem>, _>>();
-    let certificates = blocks(&chain).ok().filter(|all| !all.is_empty());
-    if !certificates.is_some_and(|all| all.iter().all(|pem| pem.parse_x509().is_ok())) {
-        return Err(TlsFault::NoCertificate);
-    }
+    let certificates = blocks(&chain).unwrap_or_default();
+    let certificates: Result<Vec<_>, _> = certificates.iter().map(Pem::parse_x509).collect();
+    let certificates = certificates.unwrap_or_default();
+    let leaf = certificates.first().ok_or(TlsFault::NoCertificate)?;
     let keys = blocks(&key).unwrap_or_default();
-    match keys.iter().any(|pem| pem.label.ends_with("PRIVATE KEY")) {
-        true => Ok(TlsSecret { chain, key }),
-        false => Err(TlsFault::NoKey),
+    let labels = ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
+    let private = keys.iter().find(|pem| labels.contains(&pem.label.as_str()));
+    match ingress_key::compare(leaf.public_key(), &private.ok_or(TlsFault::NoKey)?.contents) {
+        KeyMatch::Same => Ok(TlsSecret { chain, key }),
+        KeyMatch::Different => Err(TlsFault::WrongKey),
+        KeyMatch::Unsupported => Err(TlsFault::UnsupportedKey),
     }
 }
 

@@ -41,6 +41,7 @@ mod inert;
 mod info;
 mod ingress;
 mod ingress_beta;
+mod ingress_key;
 mod ingress_settings;
 mod ingress_tls;
 pub mod isolation;

@@ -53,9 +53,9 @@ const STUCK = /BackOff|Err|Insufficient|Unschedulable|failed/;
 export const commitTone = (line) => (line.failure ? 'bad' : (COMMIT_TONES[line.state] ?? 'bad'));
 
 /** The tone of an object's health. */
-export function tone({ settled, state, message = '' }) {
+export function tone({ settled, faulty, state, message = '' }) {
   if (settled) return state === 'Paused' || state === 'Suspended' ? 'held' : 'good';
-  return PASSING.has(state) && !STUCK.test(message) ? 'busy' : 'bad';
+  return !faulty && PASSING.has(state) && !STUCK.test(message) ? 'busy' : 'bad';
 }
 
 /** What needs a person comes before what is still going on, and both before the rest. */

@@ -1,9 +1,7 @@
 //! Conditions of statuses, with the times since which they hold.
 
+pub(super) use health::WAITING;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-
-/// The reason of an object that waits for its turn.
-pub(super) const WAITING: &str = "Waiting";
 
 /// Replaces the condition of the same type, or adds it.
 pub(super) fn set(all: &mut Vec<Condition>, new: Condition) {

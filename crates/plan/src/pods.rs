@@ -1,9 +1,7 @@
 //! Functions about the state of a pod, for controllers and for the judgement of commits.
 
-use k8s_openapi::api::{
-    apps::v1::StatefulSet,
-    core::v1::{Pod, PodCondition},
-};
+pub use health::pod::{condition, is_active, is_over, is_ready, phase};
+use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use model::{
     GroupKind, Object, Timestamp,
     session::{FENCE_SECONDS, FENCE_STOP_SECONDS},
@@ -23,21 +21,6 @@ pub(crate) fn is_single(pod: &Object) -> bool {
     pod.controller().is_some_and(|owner| owner.kind == GroupKind::of::<StatefulSet>())
 }
 
-/// The phase; `Pending` when the pod has no status yet.
-pub fn phase(pod: &Pod) -> &str {
-    pod.status.as_ref().and_then(|s| s.phase.as_deref()).unwrap_or("Pending")
-}
-
-/// Whether every container has ended and none starts again.
-pub fn is_over(pod: &Pod) -> bool {
-    matches!(phase(pod), "Succeeded" | "Failed")
-}
-
-/// Whether the pod has not ended and is not being deleted.
-pub fn is_active(object: &Object, pod: &Pod) -> bool {
-    !is_over(pod) && !object.is_terminating()
-}
-
 /// The time at which a controller replaces a pod that its node refused; `None` for every other pod.
 /// The next pod may have the same fault, so it is not created at once.
 pub fn replaced_at(pod: &Pod) -> Option<Timestamp> {
@@ -48,16 +31,6 @@ pub fn replaced_at(pod: &Pod) -> Option<Timestamp> {
 /// The node that the pod is bound to.
 pub fn node(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref().filter(|n| !n.is_empty())
-}
-
-/// The condition of a type.
-pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
-    pod.status.as_ref()?.conditions.as_ref()?.iter().find(|c| c.type_ == kind)
-}
-
-/// Whether the pod is ready for requests.
-pub fn is_ready(pod: &Pod) -> bool {
-    condition(pod, "Ready").is_some_and(|c| c.status == "True")
 }
 
 /// The time since which the pod has been ready.

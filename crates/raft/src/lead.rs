@@ -69,6 +69,21 @@ impl<M: Machine> Node<M> {
         Ok(None)
     }
 
+    /// The free space on the disk of this server's log, in bytes.
+    pub fn free_bytes(&self) -> io::Result<u64> {
+        self.0.config.disk.free(&self.0.config.dir)
+    }
+
+    /// Whether a server cannot store entries, because its disk is full or its log is being
+    /// repaired. False when the server does not answer.
+    pub async fn is_impaired(&self, member: &Member) -> bool {
+        if member.id == self.id() {
+            return !self.0.could_lead();
+        }
+        let mut connection = Connection::new(self.0.dial.clone(), member);
+        matches!(connection.ask(Kind::CouldLead, &false, ASK_MAX).await, Ok(false))
+    }
+
     /// Asks another server whether it could lead. This comes before the hand-over, since a refused
     /// hand-over leaves the cluster without a leader until an election is over.
     async fn could_lead(&self, member: &Member, quick: bool) -> bool {

@@ -14,7 +14,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
 
-use super::health::{health, is_of_job, staying_pods_of};
+use super::{
+    runs::{is_of_job, staying_pods_of},
+    unhealthy::{HealthLine, faults_at, unhealthy},
+};
 
 /// Facts of the log and its servers, which a View does not hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -56,6 +59,10 @@ pub struct Member {
     /// report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_seconds: Option<u64>,
+    /// Whether the server cannot store entries, because its disk is full or its log is being
+    /// repaired. Such a server counts as lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub impaired: bool,
 }
 
 /// A server that has been silent for this many seconds counts as lost; heartbeats come several
@@ -90,7 +97,8 @@ impl LogFacts {
 /// How many more servers may be lost before nothing can be written; `None` when it is not known
 /// which servers answer.
 pub fn losses_tolerated(members: &[Member]) -> Option<u64> {
-    let answer = members.iter().filter(|member| member.voter).map(Member::answers);
+    let voters = members.iter().filter(|member| member.voter);
+    let answer = voters.map(|member| Some(member.answers()? && !member.impaired));
     let answer: Vec<bool> = answer.collect::<Option<_>>()?;
     let (all, alive) = (answer.len() as u64, answer.iter().filter(|answers| **answers).count());
     Some((alive as u64).saturating_sub(all / 2 + 1))
@@ -118,6 +126,10 @@ pub struct ClusterStatus {
     pub warnings: Vec<Problem>,
     /// The commit that the cluster runs; absent before the first commit.
     pub running: Option<CommitSummary>,
+    /// The objects that need attention, whatever the state of the commits; workloads that are down
+    /// come first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unhealthy: Vec<HealthLine>,
     /// The number of objects of each kind: the objects that Git owns, the pods and the nodes.
     pub counts: BTreeMap<String, KindCount>,
     /// The nodes, by name.
@@ -169,6 +181,9 @@ pub struct NodeSummary {
     pub ready: bool,
     /// Whether the node takes new pods.
     pub schedulable: bool,
+    /// The pressure conditions that are true for the node, such as `DiskPressure`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pressure: Vec<String>,
     /// How many pods are bound to the node and have not ended.
     pub pods: u64,
     /// The CPU that all pods together may request on the node, in thousandths of a core.
@@ -250,8 +265,8 @@ pub struct ConditionSummary {
 }
 
 impl ClusterStatus {
-    /// As it is at a time: without the freezes that have ended by then, and with the seconds until
-    /// pods leave their nodes.
+    /// As it is at a time: without the freezes that have ended by then and the workloads that are
+    /// only starting, and with the seconds until pods leave their nodes.
     #[must_use]
     pub fn at(mut self, now: Timestamp) -> Self {
         let is_on = |freeze: &FreezeSummary| {
@@ -259,6 +274,7 @@ impl ClusterStatus {
             spec.end().is_some_and(|end| end > now)
         };
         self.freezes.retain(is_on);
+        self.unhealthy = faults_at(self.unhealthy, now);
         for node in &mut self.nodes {
             let at = node.pods_leave_at.as_ref().and_then(|at| at.parse::<jiff::Timestamp>().ok());
             let at = at.map(|at| Timestamp(at.as_millisecond()));
@@ -281,6 +297,7 @@ pub fn status(view: &View, log: LogFacts) -> ClusterStatus {
         problems: status.problems,
         warnings: status.warnings,
         running: running(view).map(summary),
+        unhealthy: unhealthy(view, |_| true),
         counts: counts(view),
         nodes: view.agent_nodes().map(|(_, node)| node_summary(view, node)).collect(),
         sources: view.list::<GitSource>(None).map(|(_, source)| source_summary(source)).collect(),
@@ -366,7 +383,9 @@ fn counts(view: &View) -> BTreeMap<String, KindCount> {
     for object in owned.chain(pods).chain(nodes) {
         let entry = counts.entry(object.key().kind.kind.to_string()).or_default();
         entry.desired += 1;
-        entry.ready += u64::from(health(object).settled);
+        let health = health::of(view, object);
+        // A node under pressure is still ready.
+        entry.ready += if object.key().is::<Node>() { health.ready } else { health.settled.into() };
     }
     counts
 }
@@ -416,6 +435,7 @@ fn summary_of(view: &View, node: &Node, counts: impl Fn(&Object) -> bool) -> Nod
     NodeSummary {
         ready: conditions.into_iter().any(|c| c.type_ == "Ready" && c.status == "True"),
         schedulable: node.spec.as_ref().and_then(|s| s.unschedulable) != Some(true),
+        pressure: health::pressure(node),
         pods: pods.len() as u64,
         allocatable_cpu_milli: allocatable("cpu").as_milli(),
         requested_cpu_milli: requested("cpu").as_milli(),

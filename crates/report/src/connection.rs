@@ -1,15 +1,13 @@
 //! Explains whether one pod may connect to another.
 
+use health::pods_of;
 use k8s_openapi::api::core::v1::Pod;
 use kinds::isolation::Direction;
 use model::Object;
 use policy::network::{self, Connection, refusals};
 use state::View;
 
-use super::{
-    health::pods_of,
-    why::{WhyStep, name, origin, step},
-};
+use super::why::{WhyStep, name, origin, step};
 
 /// The end of a connection that a user asks about.
 #[derive(Clone, Copy, Debug)]

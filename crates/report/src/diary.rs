@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use health::{controller, lasting_state, ready_addresses};
 use k8s_openapi::api::{
     apps::v1::{Deployment, ReplicaSet},
     core::v1::{Node, Pod},
@@ -13,8 +14,7 @@ use state::{Change, View};
 
 use super::{
     cluster::{moment, short},
-    files::{Subject, addresses, root, service_of, touched},
-    health::{controller, health, lasting_health, lasting_state},
+    files::{Subject, root, service_of, touched},
     history::state_word,
 };
 
@@ -191,7 +191,7 @@ fn source_line((old, new): Span<'_>) -> Option<String> {
 fn answers_line((old, new): Span<'_>) -> Option<String> {
     let service = service_of(new?)?;
     let count =
-        |o: Option<&Object>| addresses(o.and_then(|o| o.view::<EndpointSlice>()).into_iter());
+        |o: Option<&Object>| ready_addresses(o.and_then(|o| o.view::<EndpointSlice>()).into_iter());
     let (before, after) = (count(old), count(new));
     let was = old.map(|_| format!(", was {before}")).unwrap_or_default();
     let pods = match after {
@@ -260,7 +260,7 @@ fn workload_line(view: &View, key: &Key, (old, new): Span<'_>) -> Option<String>
     }
     let commit = |o: &Object| o.annotation("mainstay.io/commit").map(str::to_owned);
     let state_of = |o: &Object| {
-        let health = lasting_health(o);
+        let health = health::of_status(o);
         let failed = !health.settled
             && !matches!(health.reason.as_str(), "Progressing" | "Complete")
             && !o.key().is::<Pod>();
@@ -298,7 +298,7 @@ fn had_commit(object: &Object) -> bool {
 fn node_line(key: &Key, (old, new): Span<'_>) -> Option<String> {
     // Nodes of servers alone are there for clients of Kubernetes.
     let runs_pods = |o: &&Object| o.view::<Node>().is_some_and(state::has_agent);
-    let word = |o: Option<&Object>| o.filter(runs_pods).map(|o| health(o).reason);
+    let word = |o: Option<&Object>| o.filter(runs_pods).map(|o| health::of_status(o).reason);
     match (word(old), word(new)) {
         (before, Some(after)) if before.as_ref() != Some(&after) => {
             Some(format!("node {} {}", key.name, after.to_lowercase()))

@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{DesiredObject, Origin, View};
 
+/// The annotations that the cluster writes when it binds a claim to a volume.
+const BINDING: [&str; 2] =
+    ["pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller"];
+
 /// The changes that a commit would make to the cluster in its current state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -35,6 +39,15 @@ pub struct PlanReport {
     pub hooks: Vec<HookLine>,
     /// Pods that would be replaced or deleted, as `namespace/name`.
     pub restarts: Vec<String>,
+    /// The pods among `restarts` that would be deleted with their workload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted_pods: Vec<String>,
+    /// The claims that StatefulSets would create with new, empty volumes, as `namespace/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub empty_claims: Vec<String>,
+    /// The claims of deleted StatefulSets that would stay with their data, as `namespace/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained_claims: Vec<String>,
     /// The nodes that new pods would run on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub placed: Vec<PlacedPods>,
@@ -246,6 +259,7 @@ fn spoken(object: &Object) -> Value {
                 !matches!(name.as_str(), "mainstay.io/commit" | "mainstay.io/source" | Seal::NAME)
                     && name != "deployment.kubernetes.io/revision"
                     && name != "deprecated.daemonset.template.generation"
+                    && !BINDING.contains(&name.as_str())
             });
             if annotations.is_empty() {
                 metadata.remove("annotations");

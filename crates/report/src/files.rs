@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use health::{controller, lasting_state, pod::is_ready, ready_endpoints};
 use k8s_openapi::{
     api::{
         batch::v1::{CronJob, Job},
         core::v1::{Namespace, Node, Pod, Service},
         discovery::v1::EndpointSlice,
+        networking::v1::Ingress,
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
@@ -19,11 +21,8 @@ use state::{Change, MAIN_SOURCE, View};
 use super::{
     cluster::{ConditionSummary, KindCount, NodeSummary, lasting_node_summary, moment, nodes_of},
     drawing::cluster_svg,
-    health::{
-        controller, failed_runs, is_of_job, is_quiet, is_ready, lasting_health, lasting_state,
-        staying_pods_of,
-    },
     page,
+    runs::{failed_runs, is_of_job, is_quiet, staying_pods_of},
 };
 
 /// Files to write to the status branch.
@@ -355,11 +354,14 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
         let files = objects.filter(|object| has_file(view, object) || had_file(object));
         let own = files.map(|object| Subject::Object(object.key().clone()));
         return [Subject::Page].into_iter().chain(own).collect();
-    } else if is_run_noted(change) {
+    } else if is_run_noted(view, change) {
         return BTreeSet::new();
     }
     for object in [&change.old, &change.new].into_iter().flatten() {
-        if let Some(service) = service_of(object) {
+        let service = service_of(object);
+        let backend = service.as_ref().or(Some(key).filter(|key| key.is::<Service>()));
+        subjects.extend(backend.into_iter().flat_map(|service| ingresses_of(view, service)));
+        if let Some(service) = service {
             subjects.insert(Subject::Object(service));
             continue;
         }
@@ -379,15 +381,27 @@ pub(super) fn touched(view: &View, change: &Change) -> BTreeSet<Subject> {
     subjects
 }
 
+/// The Ingresses with a file that send requests to a Service: their health depends on it.
+fn ingresses_of<'a>(view: &'a View, service: &'a Key) -> impl Iterator<Item = Subject> + 'a {
+    let all = view.list::<Ingress>(Some(&service.namespace));
+    let users = all.filter(move |(object, ingress)| {
+        has_file(view, object) && health::backends(ingress).any(|b| *b.name == *service.name)
+    });
+    users.map(|(object, _)| Subject::Object(object.key().clone()))
+}
+
 /// Whether a change of a CronJob only records that a run began or ended, which the CronJob's file
-/// does not show.
-fn is_run_noted(change: &Change) -> bool {
+/// does not show. After a failed run, the time of the last success decides its health.
+fn is_run_noted(view: &View, change: &Change) -> bool {
     let shown = |object: &Object| {
         let meta = object.meta();
         (meta.generation, meta.annotations.clone(), object.is_terminating())
     };
     let versions = change.old.as_ref().zip(change.new.as_ref());
-    change.key.is::<CronJob>() && versions.is_some_and(|(old, new)| shown(old) == shown(new))
+    change.key.is::<CronJob>()
+        && versions.is_some_and(|(old, new)| {
+            shown(old) == shown(new) && health::failed_runs(view, new).next().is_none()
+        })
 }
 
 /// The object at the top of the chain of owners; the object itself when no object of the view
@@ -408,7 +422,7 @@ pub(super) fn service_of(object: &Object) -> Option<Key> {
 
 /// Whether an object has a file: all objects that Git owns have one, and the workloads and Services
 /// that no other object controls.
-fn has_file(view: &View, object: &Object) -> bool {
+pub(super) fn has_file(view: &View, object: &Object) -> bool {
     let runs = kinds::is_workload(object.key()) || object.key().is::<Service>();
     let alone = runs && controller(view, object).is_none() && !is_quiet(view, object);
     view.origin(object.key()).is_some() || alone
@@ -423,7 +437,7 @@ fn had_file(object: &Object) -> bool {
 /// The state of one object, as its file shows it. Holds nothing of an object's data, so nothing of
 /// a Secret.
 pub fn object_file(view: &View, object: &Object) -> ObjectFile {
-    let (key, health) = (object.key(), lasting_health(object));
+    let (key, health) = (object.key(), health::of(view, object));
     let origin = view.origin(key);
     let is_pod = key.is::<Pod>();
     let replicas = kinds::is_workload(key) && !is_pod && !key.is::<Job>();
@@ -524,21 +538,6 @@ pub(super) fn service_line(view: &View, object: &Object, service: &Service) -> S
         ports: ports.collect(),
         ready_endpoints: ready_endpoints(view, object),
     }
-}
-
-/// How many addresses are ready to answer for a Service; an absent `ready` counts as ready, as
-/// proxies read it.
-fn ready_endpoints(view: &View, service: &Object) -> u64 {
-    addresses(view.owned_by(service.uid()).filter_map(|o| o.view::<EndpointSlice>()))
-}
-
-/// How many different ready addresses the slices have.
-pub(super) fn addresses<'a>(slices: impl Iterator<Item = &'a EndpointSlice>) -> u64 {
-    let endpoints = slices.flat_map(|slice| slice.endpoints.iter().flatten());
-    let ready = endpoints
-        .filter(|e| e.conditions.as_ref().and_then(|c| c.ready) != Some(false))
-        .flat_map(|e| e.addresses.iter());
-    ready.collect::<BTreeSet<_>>().len() as u64
 }
 
 /// The types of addresses that a node's file shows: Kubernetes' own. The keys for encryption are

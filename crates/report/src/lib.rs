@@ -20,8 +20,6 @@ mod diff;
 mod drawing;
 mod events;
 mod files;
-mod gateway_health;
-mod health;
 mod history;
 mod keys;
 pub mod kubelet;
@@ -33,12 +31,15 @@ mod overview;
 mod page;
 mod plan_text;
 mod rebalance;
+mod runs;
 mod samples;
 mod security;
 mod steps;
 mod tree;
+mod unhealthy;
 mod wait;
 mod why;
+mod workload_samples;
 
 pub use branches::BranchLine;
 pub use burst::Burst;
@@ -59,20 +60,23 @@ pub use files::{
     CommitFile, NodeFile, ObjectFile, PodLine, ServiceLine, StatusFiles, TimingLines,
     is_remembered, object_file, status_branch,
 };
-pub use health::{Health, health, pod_state, pods_of};
+pub use health::{Health, of_status as own_health, pod_state, pods_of};
 pub use history::{CommitLine, history, state_word};
 pub use keys::{KeysReport, ReplacementReport, keys_text};
 pub use node_report::{NodePod, NodeReport, node_report};
 pub use notice::{NoticeRequest, notice, notice_id};
-pub use overview::{HealthLine, Overview, overview};
+pub use overview::{Overview, overview};
 pub use plan_text::{NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable};
 pub use rebalance::{MoveLine, ObstacleLine, RebalanceReport};
 pub use samples::{Sample, Spread, samples};
 pub use security::{SecurityLine, security};
 pub use steps::{CommitStep, StepState};
 pub use tree::{TreeNode, TreeReport, tree, tree_text};
+pub use unhealthy::HealthLine;
 pub use wait::{WaitOutcome, WaitReport, wait_on};
 pub use why::{NodeVerdict, WhyStep, why};
 
+#[cfg(test)]
+mod health_tests;
 #[cfg(test)]
 mod tests;

@@ -72,6 +72,11 @@ use ServedBy::{Agent, ArgoCd, Cadvisor, Flux, Kubelet, Probes, Resource, Server,
 const LANE: &[&str] = &["flow_schema", "priority_level"];
 const DEPLOYMENT: &[&str] = &["namespace", "deployment"];
 const SET: &[&str] = &["namespace", "replicaset"];
+const STATEFUL_SET: &[&str] = &["namespace", "statefulset"];
+const DAEMON_SET: &[&str] = &["namespace", "daemonset"];
+const JOB: &[&str] = &["namespace", "job_name"];
+const CRON_JOB: &[&str] = &["namespace", "cronjob"];
+const CLAIM: &[&str] = &["namespace", "persistentvolumeclaim"];
 const CONTAINER: &[&str] = &["namespace", "pod", "uid", "container"];
 const CADVISOR: &[&str] = &["namespace", "pod", "container"];
 const APP: &[&str] = &[
@@ -159,6 +164,98 @@ pub const METRICS: &[Metric] = &[
     of(
         State,
         Gauge,
+        "kube_cronjob_info",
+        &["namespace", "cronjob", "schedule", "concurrency_policy", "timezone"],
+        "The CronJob exists, always 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_cronjob_spec_suspend",
+        CRON_JOB,
+        "Whether the CronJob is suspended, 0 or 1",
+    ),
+    of(State, Gauge, "kube_cronjob_status_active", CRON_JOB, "Running, in Jobs"),
+    of(
+        State,
+        Gauge,
+        "kube_cronjob_status_last_schedule_time",
+        CRON_JOB,
+        "When the last run was scheduled, in Unix seconds",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_cronjob_status_last_successful_time",
+        CRON_JOB,
+        "When a run last succeeded, in Unix seconds",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_metadata_generation",
+        DAEMON_SET,
+        "Generation of the spec, in changes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_current_number_scheduled",
+        DAEMON_SET,
+        "Nodes that should have a pod and have one, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_desired_number_scheduled",
+        DAEMON_SET,
+        "Nodes that should have a pod, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_number_available",
+        DAEMON_SET,
+        "Nodes with an available pod, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_number_misscheduled",
+        DAEMON_SET,
+        "Nodes that have a pod and should not, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_number_ready",
+        DAEMON_SET,
+        "Nodes with a ready pod, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_number_unavailable",
+        DAEMON_SET,
+        "Nodes that lack an available pod, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_observed_generation",
+        DAEMON_SET,
+        "Generation the controller has seen, in changes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_daemonset_status_updated_number_scheduled",
+        DAEMON_SET,
+        "Nodes with a pod of the current template, in nodes",
+    ),
+    of(
+        State,
+        Gauge,
         "kube_deployment_metadata_generation",
         DEPLOYMENT,
         "Generation of the spec, in changes",
@@ -195,6 +292,47 @@ pub const METRICS: &[Metric] = &[
         DEPLOYMENT,
         "Of the current template, in pods",
     ),
+    of(
+        State,
+        Gauge,
+        "kube_job_complete",
+        &["namespace", "job_name", "condition"],
+        "Whether the condition Complete has the status, 0 or 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_job_failed",
+        &["namespace", "job_name", "condition"],
+        "Whether the condition Failed has the status, 0 or 1",
+    ),
+    of(State, Gauge, "kube_job_info", JOB, "The Job exists, always 1"),
+    of(
+        State,
+        Gauge,
+        "kube_job_owner",
+        &["namespace", "job_name", "owner_kind", "owner_name", "owner_is_controller"],
+        "An owner of the Job, always 1",
+    ),
+    of(State, Gauge, "kube_job_spec_completions", JOB, "Pods that must succeed, in pods"),
+    of(State, Gauge, "kube_job_spec_parallelism", JOB, "Most pods that run at once, in pods"),
+    of(State, Gauge, "kube_job_status_active", JOB, "Pending or running, in pods"),
+    of(
+        State,
+        Gauge,
+        "kube_job_status_completion_time",
+        JOB,
+        "When the Job succeeded, in Unix seconds",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_job_status_failed",
+        &["namespace", "job_name", "reason"],
+        "Failed, with the reason once the Job has failed, in pods",
+    ),
+    of(State, Gauge, "kube_job_status_start_time", JOB, "When the Job started, in Unix seconds"),
+    of(State, Gauge, "kube_job_status_succeeded", JOB, "Succeeded, in pods"),
     of(
         State,
         Gauge,
@@ -236,6 +374,34 @@ pub const METRICS: &[Metric] = &[
         "kube_node_status_condition",
         &["node", "condition", "status"],
         "Whether the condition has the status, 0 or 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_persistentvolumeclaim_access_mode",
+        &["namespace", "persistentvolumeclaim", "access_mode"],
+        "An access mode of the claim, always 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_persistentvolumeclaim_info",
+        &["namespace", "persistentvolumeclaim", "storageclass", "volumename", "volumemode"],
+        "The claim exists, always 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_persistentvolumeclaim_resource_requests_storage_bytes",
+        CLAIM,
+        "Requested, in bytes",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_persistentvolumeclaim_status_phase",
+        &["namespace", "persistentvolumeclaim", "phase"],
+        "Whether the claim is in the phase, 0 or 1",
     ),
     of(
         State,
@@ -297,6 +463,58 @@ pub const METRICS: &[Metric] = &[
         "The Service exists, always 1",
     ),
     of(
+        State,
+        Gauge,
+        "kube_statefulset_metadata_generation",
+        STATEFUL_SET,
+        "Generation of the spec, in changes",
+    ),
+    of(State, Gauge, "kube_statefulset_replicas", STATEFUL_SET, "Wanted, in pods"),
+    of(
+        State,
+        Gauge,
+        "kube_statefulset_status_current_revision",
+        &["namespace", "statefulset", "revision"],
+        "The revision before an update, always 1",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_statefulset_status_observed_generation",
+        STATEFUL_SET,
+        "Generation the controller has seen, in changes",
+    ),
+    of(State, Gauge, "kube_statefulset_status_replicas", STATEFUL_SET, "Existing, in pods"),
+    of(
+        State,
+        Gauge,
+        "kube_statefulset_status_replicas_available",
+        STATEFUL_SET,
+        "Available, in pods",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_statefulset_status_replicas_current",
+        STATEFUL_SET,
+        "Of the current revision, in pods",
+    ),
+    of(State, Gauge, "kube_statefulset_status_replicas_ready", STATEFUL_SET, "Ready, in pods"),
+    of(
+        State,
+        Gauge,
+        "kube_statefulset_status_replicas_updated",
+        STATEFUL_SET,
+        "Of the update revision, in pods",
+    ),
+    of(
+        State,
+        Gauge,
+        "kube_statefulset_status_update_revision",
+        &["namespace", "statefulset", "revision"],
+        "The revision of the template, always 1",
+    ),
+    of(
         Agent,
         Gauge,
         "mainstay_agent_conntrack_entries",
@@ -309,6 +527,20 @@ pub const METRICS: &[Metric] = &[
         "mainstay_agent_conntrack_limit",
         &[],
         "Most connections that the kernel tracks before it drops new ones, in entries",
+    ),
+    of(
+        Agent,
+        Gauge,
+        "mainstay_agent_disk_available_bytes",
+        &["disk"],
+        "Free space of the file system of pods (`nodefs`) or of images (`imagefs`), in bytes",
+    ),
+    of(
+        Agent,
+        Gauge,
+        "mainstay_agent_disk_capacity_bytes",
+        &["disk"],
+        "Size of the file system of pods (`nodefs`) or of images (`imagefs`), in bytes",
     ),
     of(
         Agent,
@@ -495,8 +727,22 @@ pub const METRICS: &[Metric] = &[
         &["result"],
         "Notices of commits that were taken, failed or given up, in deliveries",
     ),
+    of(
+        State,
+        Gauge,
+        "mainstay_object_unhealthy",
+        &["kind", "namespace", "name", "reason"],
+        "An object that `mainstay status` names as not healthy, always 1",
+    ),
     of(State, Gauge, "mainstay_objects", &["kind"], "Objects stored, in objects"),
     of(Server, Gauge, "mainstay_raft_applied_index", &[], "The last entry applied, in entries"),
+    of(
+        Server,
+        Gauge,
+        "mainstay_raft_disk_available_bytes",
+        &[],
+        "Free space on the disk of this server's log, in bytes",
+    ),
     of(
         Server,
         Gauge,
@@ -581,6 +827,13 @@ pub const METRICS: &[Metric] = &[
         &[],
         "Pods of the cluster before for which nothing is decided yet, in pods",
     ),
+    of(
+        State,
+        Gauge,
+        "mainstay_workload_down",
+        &["kind", "namespace", "name"],
+        "A workload that has fewer available pods than it needs, always 1",
+    ),
 ];
 
 /// The metric with this name.
@@ -593,7 +846,8 @@ pub fn reference() -> String {
     let mut page = String::from(
         "# Metrics\n\nGenerated by `mainstay generate metrics`. Every server and every agent answers `GET /metrics`.\n\
          Names of kube-state-metrics and cAdvisor mean what they mean there. Flux's and Argo CD's names are\n\
-         for dashboards and alerts made for those: whoever wants them scrapes their path as well.\n",
+         for dashboards and alerts made for those: whoever wants them scrapes their path as well.\n\
+         An agent's `/metrics` also has the `kubelet_volume_stats_*` of its claims.\n",
     );
     let parts = [
         (State, "State (every server says the same)"),

@@ -12,9 +12,9 @@ use super::{
     amounts,
     cluster::{lasting_node_summary, newest_commit, nodes_of, running, short},
     diary::reason_beside,
-    files::service_line,
-    health::{controller, lasting_health},
+    files::{has_file, service_line},
     history::{history, state_word},
+    unhealthy::{HealthLine, unhealthy, workloads},
 };
 
 /// The file with the drawing at the top of the page.
@@ -22,14 +22,25 @@ pub(super) const DRAWING: &str = "cluster.svg";
 
 /// Most rows of one table; nobody reads a longer page to its end.
 const ROWS_MAX: usize = 200;
+/// Most workloads that are named above the commit; the table below it has the others.
+const DOWN_MAX: usize = 10;
 /// Most commits on the page.
 const COMMITS_MAX: usize = 10;
 
 /// The page as Markdown.
 pub(super) fn readme(view: &View) -> String {
     let mut page = format!("# The cluster\n\n![The cluster at a glance]({DRAWING})\n\n");
+    // The page is written again when a file changes, so it names only objects that have one.
+    let mut faults = unhealthy(view, |o| o.key().is::<Node>() || has_file(view, o));
+    faults.retain(|line| line.faulty);
+    let (down, others): (Vec<_>, Vec<_>) = faults.into_iter().partition(HealthLine::is_down);
+    for line in down.iter().take(DOWN_MAX) {
+        page += &format!("**{}**\n\n", cell(&line.sentence()));
+    }
     page += &headline(view);
     sources(view, &mut page);
+    let faults = down.iter().skip(DOWN_MAX).chain(&others);
+    table(&mut page, "Not healthy", &["Object"], faults, |line| vec![line.sentence()]);
     let columns = ["Workload", "Ready", "State", "Commit", "Nodes"];
     table(&mut page, "Workloads", &columns, workloads(view).into_iter(), |o| workload_row(view, o));
     let columns = ["Service", "Address", "Ports", "Ready endpoints"];
@@ -99,15 +110,8 @@ fn sources(view: &View, page: &mut String) {
     }
 }
 
-/// The workloads that no other object controls, Deployments first.
-pub(super) fn workloads(view: &View) -> Vec<&Object> {
-    let kinds = kinds::workloads();
-    let all = kinds.iter().flat_map(|kind| view.of_kind(kind, None));
-    all.filter(|o| controller(view, o).is_none()).collect()
-}
-
 fn workload_row(view: &View, object: &Object) -> Vec<String> {
-    let (key, health) = (object.key(), lasting_health(object));
+    let (key, health) = (object.key(), health::of(view, object));
     let state = match health.message.is_empty() {
         true => health.reason.clone(),
         false => format!("{}: {}", health.reason, health.message),
@@ -141,7 +145,8 @@ fn node_row(view: &View, node: &Node) -> Vec<String> {
         amounts::bytes(line.requested_memory_bytes),
         amounts::bytes(line.allocatable_memory_bytes)
     );
-    vec![line.name, state.to_owned(), line.pods.to_string(), cpu, memory]
+    let state = [vec![state.to_owned()], line.pressure].concat().join(", ");
+    vec![line.name, state, line.pods.to_string(), cpu, memory]
 }
 
 /// A table with the first rows and the number of the others; only the rows that are shown are

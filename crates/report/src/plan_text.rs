@@ -1,5 +1,7 @@
 //! The text of a plan: the output of `mainstay plan`, and the note on a branch.
 
+use std::collections::BTreeSet;
+
 use model::{CommitId, text::count_of};
 
 use super::diff::{FieldChange, ObjectLine, PlanReport};
@@ -34,8 +36,16 @@ pub fn plan_text(report: &PlanReport) -> String {
         let ObjectLine { object, file, line } = &hook.object;
         text += &format!("would run as {} hook: {object} ({file}:{line})\n", hook.phase);
     }
-    if !report.restarts.is_empty() {
-        text += &format!("pods that would be replaced: {}\n", report.restarts.join(", "));
+    let deleted: BTreeSet<&String> = report.deleted_pods.iter().collect();
+    let replaced: Vec<String> =
+        report.restarts.iter().filter(|pod| !deleted.contains(pod)).cloned().collect();
+    for (what, names) in [
+        ("pods that would be replaced", &replaced),
+        ("pods that would be deleted", &report.deleted_pods),
+        ("claims that would be new and empty", &report.empty_claims),
+        ("claims that would stay with their data, without a StatefulSet", &report.retained_claims),
+    ] {
+        text.extend((!names.is_empty()).then(|| format!("{what}: {}\n", names.join(", "))));
     }
     text + &placements(report)
 }

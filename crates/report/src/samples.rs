@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use health::{count, pod::is_ready};
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, ReplicaSet},
@@ -15,9 +16,10 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     cluster::{is_not_run, newest_commit, running},
-    health::{count, is_ready},
     history::state_word,
     metrics::{Metric, metric},
+    unhealthy::{faults_at, unhealthy},
+    workload_samples,
 };
 
 /// The value of one series at one time.
@@ -85,15 +87,28 @@ pub fn samples(view: &View, now: Timestamp) -> Vec<Sample> {
     view.list::<ReplicaSet>(None).for_each(|(object, set)| replica_set(object, set, &mut out));
     view.list::<Service>(None).for_each(|(object, s)| service(object, s, &mut out));
     view.list::<Pod>(None).for_each(|(object, pod)| of_pod(object, pod, &mut out));
+    workload_samples::add(view, &mut out);
+    faults(view, now, &mut out);
     out
 }
 
+/// The objects that `mainstay status` names as not healthy.
+fn faults(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
+    for line in faults_at(unhealthy(view, |_| true), now) {
+        let labels = [line.kind.as_str(), &line.namespace, &line.name, &line.state];
+        out.push(Sample::new("mainstay_object_unhealthy", &labels, 1.0));
+        if line.is_down() {
+            out.push(Sample::new("mainstay_workload_down", &labels[..3], 1.0));
+        }
+    }
+}
+
 /// Counts stay far below 2^53, up to which an f64 is exact.
-fn number(n: u64) -> f64 {
+pub(super) fn number(n: u64) -> f64 {
     n as f64
 }
 
-fn flag(on: bool) -> f64 {
+pub(super) fn flag(on: bool) -> f64 {
     if on { 1.0 } else { 0.0 }
 }
 

@@ -836,6 +836,9 @@ fn a_lost_server_counts_until_it_is_taken_out() {
     assert_eq!(says(&[0, 60, 60]), lost);
     let lost = "nothing can be written: no server that leads answers; is a majority of servers up?";
     assert_eq!(LogFacts::default().unwritable().as_deref(), Some(lost));
+    let mut full = servers(&[0, 0, 0]);
+    full[1].impaired = true;
+    assert_eq!(losses_tolerated(&full), Some(0), "a server with a full disk counts as lost");
     let learner = Member { voter: false, silent_seconds: Some(0), ..Member::default() };
     assert_eq!(losses_tolerated(&[servers(&[0, 0, 0]), vec![learner]].concat()), Some(1));
     assert_eq!(losses_tolerated(&[Member { voter: true, ..Member::default() }]), None);

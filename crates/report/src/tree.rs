@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
 
-use super::{cluster::running, health::health, history::state_word};
+use super::{cluster::running, history::state_word};
 
 /// Most levels below an object of the commit: a Deployment's pods are two levels below it.
 const DEPTH_MAX: usize = 4;
@@ -85,7 +85,7 @@ pub fn tree(view: &View) -> TreeReport {
 }
 
 fn node(view: &View, object: &Object, depth: usize) -> TreeNode {
-    let health = health(object);
+    let health = health::of(view, object);
     let parts = [health.ratio(), health.reason.clone(), health.message.clone()];
     let parts: Vec<String> = parts.into_iter().filter(|text| !text.is_empty()).collect();
     let children = view.owned_by(object.uid()).filter(|_| depth > 0);
@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_tree_goes_from_the_commit_to_its_pods() {
-        let cluster = Cluster::web();
+        let mut cluster = Cluster::web();
+        cluster.endpoints(&["10.244.0.10"]);
         expect![[r#"
             9f8e7d6 Healthy “web: change 9”
             ├─ Deployment shop/web (apps/web.yaml:1): 2/2 Complete
@@ -148,6 +149,7 @@ mod tests {
             │     └─ Pod shop/web-1-1: 1/1 Running
             ├─ Secret shop/key (apps/web.yaml:32): 1/1 Stored
             └─ Service shop/web (apps/web.yaml:20): 1/1 Stored
+               └─ EndpointSlice shop/web-1: 1/1 Stored
         "#]]
         .assert_eq(&tree_text(&tree(cluster.state.view())));
         let empty = tree_text(&tree(Cluster::empty().state.view()));

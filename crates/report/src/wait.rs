@@ -1,5 +1,6 @@
 //! Whether a commit, or a later commit, is healthy: the condition of `mainstay wait`.
 
+use health::{of_status as health, pod_state, pods_of};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::{Commit, CommitState};
 use model::{CommitName, Object, Problem};
@@ -10,7 +11,6 @@ use state::View;
 use super::{
     cluster::{running_of, short},
     diary::reason_beside,
-    health::{health, pod_state, pods_of},
     history::state_word,
 };
 
@@ -134,7 +134,7 @@ fn unsettled_line(view: &View, object: &Object) -> String {
         line += &format!(": {}", health.message);
     }
     let pods = pods_of(view, object);
-    let pods = pods.iter().filter(|o| !super::health::health(o).settled && !o.is_terminating());
+    let pods = pods.iter().filter(|o| !health::of_status(o).settled && !o.is_terminating());
     let states = pods.filter_map(|o| Some((o, pod_state(o.view::<Pod>()?))));
     // A pod with a message helps more than a pod that merely runs and is not ready yet.
     if let Some((pod, (state, message))) = states.max_by_key(|(_, (_, message))| message.len()) {

@@ -3,18 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use health::{controller, pods_of};
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use model::{Key, Object, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::View;
 
-use super::{
-    cluster::short,
-    files::pod_line,
-    health::{controller, health, pods_of},
-    history::state_word,
-};
+use super::{cluster::short, files::pod_line, history::state_word};
 
 /// Most pods of a workload that are explained; the other pods have a `why` of their own.
 const PODS_MAX: usize = 20;
@@ -66,7 +62,7 @@ pub fn why(
     let chain: Vec<&Object> =
         std::iter::successors(start, |o| controller(view, o)).take(8).collect();
     for link in &chain {
-        steps.push(about(link));
+        steps.push(about(view, link));
         warnings(view, link, &mut steps);
     }
     origin(view, chain.last().unwrap_or(&object), &mut steps);
@@ -84,8 +80,8 @@ pub(super) fn name(object: &Object) -> String {
     }
 }
 
-fn about(object: &Object) -> WhyStep {
-    let health = health(object);
+fn about(view: &View, object: &Object) -> WhyStep {
+    let health = health::of(view, object);
     let message =
         if health.message.is_empty() { String::new() } else { format!(": {}", health.message) };
     let says = format!("{} {}{message}", health.ratio(), health.reason);

@@ -101,6 +101,11 @@ impl Cluster {
         self.claims.follow(view);
     }
 
+    /// Reads the claims, volumes and classes of a view, and keeps the nodes and all pods.
+    pub fn follow_storage(&mut self, view: &View) {
+        self.claims.follow(view);
+    }
+
     /// Updates one object; `None` when it is gone.
     fn put(&mut self, key: &Key, object: Option<&Object>) {
         if key.is::<Pod>() {

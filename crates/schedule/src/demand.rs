@@ -65,6 +65,12 @@ impl<'a> PodDemand<'a> {
     }
 }
 
+/// A port of the node that two pods both want, so that they cannot share a node.
+pub fn shared_host_port(one: &PodSpec, other: &PodSpec) -> Option<i32> {
+    let taken = ports(other);
+    ports(one).into_iter().find(|port| taken.iter().any(|t| t.meets(port))).map(|port| port.port)
+}
+
 /// The ports that a pod uses on its node; on the host's network, every container port is one of
 /// them.
 fn ports(spec: &PodSpec) -> Vec<HostPort> {

@@ -27,6 +27,7 @@ pub mod volumes;
 use std::{collections::BTreeMap, fmt};
 
 pub use cluster::Cluster;
+pub use demand::shared_host_port;
 pub use filter::{Eligibility, eligibility};
 pub use preempt::{Budget, Preemption, Room, may_preempt};
 pub use request::{Amounts, requests};

@@ -55,7 +55,7 @@ use super::{
 use crate::{
     ask_leader::{News, ask_commit, ask_draft},
     ask_node::{ask_in_time, ask_node},
-    silence::{LeaderSilence, losses_tolerated, printed_member, with_silence},
+    silence::{ImpairedServers, LeaderSilence, losses_tolerated, printed_member, with_silence},
     webhooks::Caller,
 };
 
@@ -66,6 +66,7 @@ const GIT_SECONDS_MAX: u64 = 60;
 pub(super) struct Backend {
     pub(super) store: Store,
     pub(super) leader_silence: LeaderSilence,
+    pub(super) impaired: ImpairedServers,
     pub(super) importer: Arc<import::Importer>,
     pub(super) mirror: Arc<Mirror>,
     pub(super) nudge: Nudge,
@@ -117,7 +118,8 @@ impl api::Backend for Backend {
     }
 
     fn servers(&self) -> BoxFuture<'_, LogFacts> {
-        with_silence(&self.store, &self.leader_silence, self.log()).boxed()
+        let facts = with_silence(&self.store, &self.leader_silence, self.log());
+        facts.then(|facts| self.impaired.mark(&self.store, facts)).boxed()
     }
 
     fn checks(&self) -> BoxFuture<'_, Vec<Check>> {
@@ -125,8 +127,9 @@ impl api::Backend for Backend {
         let full = "the disk is full: free space in the data directory".to_owned();
         let healing = "a damaged part of the log is fetched again".to_owned();
         let checks = async move {
+            let servers = with_silence(&self.store, &self.leader_silence, self.log()).await;
             vec![
-                Check { name: "leader", failed: self.servers().await.unwritable() },
+                Check { name: "leader", failed: servers.unwritable() },
                 Check { name: "disk", failed: metrics.storage_full.then_some(full) },
                 Check { name: "log", failed: metrics.healing_index.is_some().then_some(healing) },
                 Check { name: "sealed", failed: self.opener.failure() },
@@ -178,6 +181,9 @@ impl api::Backend for Backend {
         samples.extend(
             tolerated.map(|n| Sample::new("mainstay_raft_losses_tolerated", &[], n as f64)),
         );
+        let free = self.store.node().free_bytes().ok();
+        samples
+            .extend(free.map(|n| Sample::new("mainstay_raft_disk_available_bytes", &[], n as f64)));
         samples.extend(self.agents.samples());
         samples.extend(self.issuers.samples());
         for (kind, count) in self.importer.drift.corrected() {

@@ -262,6 +262,7 @@ impl Server {
             nudge: nudge.clone(),
             store: store.clone(),
             leader_silence: silence::LeaderSilence::default(),
+            impaired: silence::ImpairedServers::default(),
             importer: importer.clone(),
             mirror: mirror.clone(),
             agents: agents.clone(),

@@ -4,7 +4,11 @@
 //! A note follows from two commits, the tip and the running commit, and names the running commit.
 //! So the server keeps no state: a leader that finds the right note writes none.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
 use model::{CommitId, Key, Problem, Timestamp};
@@ -12,6 +16,7 @@ use plan::{
     delivery::{
         freeze,
         intake::{self, Candidate},
+        vet,
     },
     forecast,
 };
@@ -105,14 +110,22 @@ fn plan_of(view: &View, candidate: Candidate, now: Timestamp) -> PlanReport {
     if !hooks {
         wanted.retain(|desired| kinds::order(&desired.object).hook.is_none());
     }
+    let clashes = plan::clashes(view, &wanted, &deletes);
+    // Without a cache, as after a restart, a candidate also lists the objects that it leaves alone.
+    wanted.retain(|d| kinds::order(&d.object).hook.is_some() || intake::differs(view, d));
     let mut plan = report::diff(view, &wanted, &deletes);
     plan.hooks = report::hooks(&wanted);
     plan.commit = commit;
-    let clashes = plan::clashes(view, &wanted, &deletes);
-    plan.warnings = [warnings, plan.warnings, clashes].concat();
+    let unbound = vet::unbound_claims(view, &wanted, &deletes, now);
+    plan.warnings = [warnings, plan.warnings, clashes, unbound].concat();
     let found = forecast(view, &wanted, &deletes, now);
-    plan.restarts =
-        found.ended.iter().map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect();
+    let names = |keys: &BTreeSet<Key>| {
+        keys.iter().map(|key| format!("{}/{}", key.namespace, key.name)).collect()
+    };
+    plan.restarts = names(&found.ended);
+    plan.deleted_pods = names(&found.deleted);
+    plan.empty_claims = names(&found.empty_claims);
+    plan.retained_claims = names(&found.retained_claims);
     let placed = |((key, node), pods): ((Key, _), u64)| PlacedPods {
         object: key.to_string(),
         node: format!("{node}"),

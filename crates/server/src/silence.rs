@@ -1,7 +1,11 @@
 //! The servers that answer the leader, and the time since the last answer of the others.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use futures_util::future::join_all;
 use raft::Member;
 use report::LogFacts;
 use tokio::time::Instant;
@@ -71,6 +75,37 @@ pub(super) async fn with_silence(
     facts
 }
 
+/// The ids of the servers that could not store entries when they were last asked.
+#[derive(Default)]
+pub(super) struct ImpairedServers(tokio::sync::Mutex<Option<(Instant, BTreeSet<String>)>>);
+
+impl ImpairedServers {
+    /// Marks the servers that answer but cannot store entries, and counts them as lost.
+    pub(super) async fn mark(&self, store: &Store, mut facts: LogFacts) -> LogFacts {
+        // The lock is held during the requests: callers that come meanwhile get the same answers.
+        let mut last = self.0.lock().await;
+        if last.as_ref().is_none_or(|(at, _)| at.elapsed() >= SILENCE_FRESH) {
+            let impaired = Self::ask(store, &facts).await;
+            *last = Some((Instant::now(), impaired));
+        }
+        for member in &mut facts.members {
+            member.impaired = last.as_ref().is_some_and(|(_, ids)| ids.contains(&member.id));
+        }
+        facts.losses_tolerated = report::losses_tolerated(&facts.members);
+        facts
+    }
+
+    /// Asks only the servers that answer the leader, so that a lost server delays no status.
+    async fn ask(store: &Store, facts: &LogFacts) -> BTreeSet<String> {
+        let answers = store.members().into_iter().map(|member| async move {
+            let id = format!("{:016x}", member.id);
+            let is_up = facts.members.iter().any(|m| m.id == id && m.answers() == Some(true));
+            (is_up && store.node().is_impaired(&member).await).then_some(id)
+        });
+        join_all(answers).await.into_iter().flatten().collect()
+    }
+}
+
 /// A member in the form for output.
 pub(super) fn printed_member(member: &Member, silent: Option<Duration>) -> report::Member {
     report::Member {
@@ -78,6 +113,7 @@ pub(super) fn printed_member(member: &Member, silent: Option<Duration>) -> repor
         address: member.address.clone(),
         voter: member.voter,
         silent_seconds: silent.map(|silent| silent.as_secs()),
+        impaired: false,
     }
 }
 

@@ -5,7 +5,10 @@ use git::{Bases, Desk};
 use kinds::GitSourceSpec;
 use lead::problems_of;
 use model::{CommitId, Object, Problem, RequestId, Timestamp};
-use plan::delivery::intake::{self, admit};
+use plan::delivery::{
+    intake::{self, admit},
+    vet,
+};
 use seal::Keyring;
 use state::{Command, Entry, Expect, MAIN_SOURCE, Op, Part, State};
 
@@ -46,7 +49,9 @@ pub fn judge(
     let found = candidate(&desk.reader()?, &known, &view, source, trust, Scope::Plan)?;
     let mut problems = found.problems.clone();
     let clashes = plan::clashes(&view, &found.wanted, &[]);
+    let mut predictions = Vec::new();
     if problems.is_empty() {
+        predictions = vet::warnings(&view, &found.wanted, now);
         problems = state.adopt(admit(&view, &found, now)?)?;
     }
     let kinds = intake::kinds(&view, MAIN_SOURCE, known.manifests());
@@ -59,7 +64,7 @@ pub fn judge(
         objects: manifests.len(),
         left_alone,
         problems,
-        warnings: [found.warnings, clashes].concat(),
+        warnings: [found.warnings, clashes, predictions].concat(),
     })
 }
 

@@ -33,6 +33,10 @@ impl Stage {
     fn ask_view(&self, verb: &str, rest: &[&str], view: &View) -> Result<String, String> {
         Ok(match (verb, rest) {
             ("status", []) => status(view),
+            ("unhealthy", []) => {
+                let status = report::status(view, LogFacts::default()).at(self.world.clocks().now);
+                status.unhealthy.iter().map(|line| line.sentence() + "\n").collect()
+            }
             ("pods", []) => self.pods(view),
             ("services", []) => services(view),
             ("history", []) => history(view),

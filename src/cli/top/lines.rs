@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::{
     kinds::CommitState,
-    report::{ClusterStatus, CommitLine, TreeReport, amounts, state_word},
+    report::{ClusterStatus, CommitLine, HealthLine, TreeReport, amounts, state_word},
 };
 
 /// The kinds that run pods, in the list of workloads.
@@ -141,7 +141,9 @@ pub(super) fn of_workloads(tree: &TreeReport) -> Vec<Line> {
             subject: Subject::of(kind, namespace, name),
         })
     };
-    tree.objects.iter().filter_map(line).collect()
+    let mut lines: Vec<Line> = tree.objects.iter().filter_map(line).collect();
+    lines.sort_by_key(|line| line.settled);
+    lines
 }
 
 /// The table of pods that the Kubernetes API makes for kubectl.
@@ -193,6 +195,7 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Line> {
             (true, true, _) => "Ready".to_owned(),
             (true, false, _) => "Ready, takes no pods".to_owned(),
         };
+        let state = [&[state], &node.pressure[..]].concat().join(", ");
         let of = |text: fn(i64) -> String, part, whole| format!("{}/{}", text(part), text(whole));
         Line {
             cells: vec![
@@ -203,15 +206,26 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Line> {
                 of(amounts::bytes, node.requested_memory_bytes, node.allocatable_memory_bytes),
                 node.network.clone().unwrap_or_default(),
             ],
-            settled: node.ready && node.schedulable,
+            settled: node.ready && node.schedulable && node.pressure.is_empty(),
             subject: Subject::of("node", "", &node.name),
         }
     };
     status.nodes.iter().map(line).collect()
 }
 
-/// The cluster in one line.
+/// The cluster in one line: the first workload that is down, and the newest commit.
 pub(super) fn headline(status: &ClusterStatus) -> String {
+    let mut down = status.unhealthy.iter().filter(|line| line.is_down());
+    let Some(first) = down.next() else { return commit_line(status) };
+    // Without its message, the workload leaves space for the commit.
+    let first = HealthLine { message: String::new(), ..first.clone() }.sentence();
+    match down.count() {
+        0 => format!("{first} · {}", commit_line(status)),
+        more => format!("{first}, and {more} more · {}", commit_line(status)),
+    }
+}
+
+fn commit_line(status: &ClusterStatus) -> String {
     let (Some(commit), Some(state)) = (&status.commit, status.state) else {
         return "no commit was admitted yet".to_owned();
     };

@@ -64,6 +64,7 @@ pub struct Upkeep {
     pressure: Pressure,
     swept: Option<Timestamp>,
     conditions: watch::Sender<Conditions>,
+    supplies: watch::Sender<BTreeMap<Signal, Supply>>,
 }
 
 impl Upkeep {
@@ -78,6 +79,7 @@ impl Upkeep {
             pressure: Pressure::default(),
             swept: None,
             conditions: watch::Sender::default(),
+            supplies: watch::Sender::default(),
             rules,
         }
     }
@@ -85,6 +87,11 @@ impl Upkeep {
     /// The node's conditions, now and whenever they change.
     pub fn conditions(&self) -> watch::Receiver<Conditions> {
         self.conditions.subscribe()
+    }
+
+    /// The free amounts at the last check; empty before the first one.
+    pub fn supplies(&self) -> watch::Receiver<BTreeMap<Signal, Supply>> {
+        self.supplies.subscribe()
     }
 
     /// Runs the loop in a task of `tasks`.
@@ -139,6 +146,7 @@ impl Upkeep {
         if self.pods.disk_is_full(is_full).await.is_err() {
             tracing::error!(event = "the driver of pods has ended");
         }
+        self.supplies.send_replace(supplies.clone());
         (supplies, shortage)
     }
 

@@ -81,3 +81,48 @@ async fn each_host_shows_its_own_and_a_broken_one_hurts_no_other() {
     world.desire(objects);
     assert_eq!(shown(&world, "web.example").await, "renewed");
 }
+
+/// A certificate for `name` and its key, as `openssl req` makes them with these options.
+#[allow(clippy::disallowed_methods, reason = "a test that starts openssl")]
+fn made_by_openssl(name: &str, options: &str) -> (String, String) {
+    let mut openssl = std::process::Command::new("openssl");
+    openssl.args(["req", "-x509", "-nodes", "-keyout", "-", "-subj", &format!("/CN={name}")]);
+    let output = openssl.arg("-newkey").args(options.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8(output.stdout).unwrap();
+    let (key, certificate) = text.split_at(text.find("-----BEGIN CERTIFICATE").unwrap());
+    (STANDARD.encode(certificate), STANDARD.encode(key))
+}
+
+/// The check that servers make without cryptography agrees with the keys that the proxy loads: a
+/// host is redirected to HTTPS exactly when its own certificate is shown there.
+#[tokio::test]
+async fn only_a_key_that_the_proxy_can_use_counts() {
+    let cases = [
+        ("rsa", "rsa:2048", true),
+        ("p256", "ec -pkeyopt ec_paramgen_curve:P-256", true),
+        ("p384", "ec -pkeyopt ec_paramgen_curve:P-384", true),
+        ("ed25519", "ed25519", true),
+        ("short", "rsa:1024", false),
+        ("p521", "ec -pkeyopt ec_paramgen_curve:P-521", false),
+        ("mixed", "rsa:2048", false),
+    ];
+    let backend = Backend::saying("ok").await;
+    let mut objects = all(&[backend.at], &[]);
+    let host = |name: &str| format!("{name}.example");
+    let tls = cases.map(|(name, ..)| json!({ "hosts": [host(name)], "secretName": name }));
+    objects[2]["spec"]["tls"] = json!(tls);
+    for (name, options, _) in cases {
+        let (certificate, key) = made_by_openssl(name, options);
+        let key = if name == "mixed" { made_by_openssl(name, options).1 } else { key };
+        let mut secret = secret(name);
+        secret["data"] = json!({ "tls.crt": certificate, "tls.key": key });
+        objects.push(secret);
+    }
+    let world = World::new(objects).await;
+    for (name, _, is_usable) in cases {
+        assert_eq!(shown(&world, &host(name)).await == name, is_usable, "{name}");
+        let status = world.ask(get(&host(name), "/")).await.status();
+        assert_eq!(status == StatusCode::PERMANENT_REDIRECT, is_usable, "{name}");
+    }
+}

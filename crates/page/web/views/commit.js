@@ -51,12 +51,12 @@ export const commit = {
           line.running ? h('span', { class: 'tag' }, 'runs') : null,
         ),
         steps(line.steps),
-        line.message ? h('p', { class: 'message' }, line.message) : null,
+        headline(line),
       ),
       facts(line, source),
       line.problems.length ? section('Problems', problems(line.problems)) : null,
       line.warnings?.length ? section('Warnings', problems(line.warnings, 'Warnings')) : null,
-      line.failure ? section('Why it was taken back', failure(line.failure, source)) : null,
+      line.failure ? section('Why it was taken back', failure(withoutRepeats(line), source)) : null,
       section(
         'Difference',
         difference.error ? h('p', { class: 'empty' }, difference.error.message) : plan(difference),
@@ -64,6 +64,30 @@ export const commit = {
     ];
   },
 };
+
+/** Whether a line of evidence says how a container ended, with its own last words. */
+const isExit = (text) => /^pod \S+, container \S+: exit code /.test(text);
+
+/** Whether a text only repeats a row of the commit's problems. */
+const isRepeat = (line, text) => line.problems.some(({ message }) => text.includes(message));
+
+/** The message of a commit; for a failed one, the errors of its containers. */
+function headline(line) {
+  const exits = (line.failure?.evidence ?? []).filter(isExit);
+  if (exits.length) return exits.map((text) => h('p', { class: 'message', key: text }, h('code', text)));
+  const isShownBelow = line.failure && isRepeat(line, line.message);
+  return line.message && !isShownBelow ? h('p', { class: 'message' }, line.message) : null;
+}
+
+/** The failure of a commit without what the page shows above it. */
+function withoutRepeats(line) {
+  const { problem, evidence } = line.failure;
+  return {
+    ...line.failure,
+    problem: isRepeat(line, problem) ? null : problem,
+    evidence: evidence.filter((text) => !isExit(text) && !isRepeat(line, text)),
+  };
+}
 
 /** Whether the word of a person lets the commit through: a freeze holds it, or it deletes much. */
 const canBeApproved = ({ state: word, problems: list }) =>
@@ -125,7 +149,7 @@ const REVERTS = {
 
 function failure({ good, problem, evidence, files, revert, commit: next, why }, source) {
   return [
-    h('p', problem),
+    problem ? h('p', problem) : null,
     evidence.length
       ? h(
           'ul',
@@ -172,6 +196,7 @@ export function plan(report) {
       h('code', { class: 'quiet' }, ` ${line.file}:${line.line}`),
       fields.length ? h('ul', fields.map(change)) : null,
     );
+  const deleted = new Set(report.deletedPods);
   const pods = (report.placed ?? []).map(({ object, node, pods: number }) => ({
     key: `${object} ${node}`,
     cells: [object, node, number],
@@ -195,7 +220,12 @@ export function plan(report) {
           rows: [...nowhere, ...pods],
         })
       : null,
-    report.restarts.length ? h('p', `Pods that it replaces: ${report.restarts.join(', ')}`) : null,
+    [
+      ['Pods that it replaces', report.restarts.filter((pod) => !deleted.has(pod))],
+      ['Pods that it deletes', [...deleted]],
+      ['Claims that are new and empty', report.emptyClaims ?? []],
+      ['Claims that stay with their data, without a StatefulSet', report.retainedClaims ?? []],
+    ].map(([what, names]) => (names.length ? h('p', `${what}: ${names.join(', ')}`) : null)),
   ];
 }
 

@@ -11,7 +11,7 @@ export const nodes = {
   draw: () => [title('Nodes'), nodeTable(cluster.overview.status.nodes)],
 };
 
-function nodeState({ ready, schedulable, podsLeaveInSeconds }) {
+function nodeState({ ready, schedulable, podsLeaveInSeconds, pressure = [] }) {
   if (!ready)
     return [
       state('bad', 'NotReady'),
@@ -19,6 +19,7 @@ function nodeState({ ready, schedulable, podsLeaveInSeconds }) {
         ? null
         : h('span', { class: 'quiet' }, ` pods leave in ${span(podsLeaveInSeconds * 1000)}`),
     ];
+  if (pressure.length) return pressure.map((kind) => state('bad', kind));
   return schedulable ? state('good', 'Ready') : state('held', 'NoNewPods');
 }
 

@@ -27,6 +27,8 @@ import { nodeTable } from './nodes.js';
 const NAMED_MAX = 60;
 /** Most rows of what is not healthy; the view of workloads has the others. */
 const TROUBLES_MAX = 8;
+/** Most workloads that are named above the newest commit. */
+const DOWN_MAX = 3;
 const COMMITS_MAX = 8;
 
 export const overview = {
@@ -58,8 +60,9 @@ export const overview = {
   },
 };
 
-/** What concerns the whole cluster: freezes, sources that do not answer, lost servers. */
-function notices({ freezes = [], sources, log }) {
+/** What comes before the newest commit: workloads that are down, freezes, failing sources and servers. */
+function notices({ unhealthy = [], freezes = [], sources, log }) {
+  const down = unhealthy.filter(({ unavailableSince }) => unavailableSince).slice(0, DOWN_MAX);
   const failing = sources.flatMap(({ name, conditions }) =>
     conditions
       .filter(({ status }) => status === 'False')
@@ -73,7 +76,21 @@ function notices({ freezes = [], sources, log }) {
     key: address,
     text: `The server ${address} has not answered for ${span(silentSeconds * 1000)}.`,
   }));
+  const impaired = (log.members ?? [])
+    .filter((member) => member.impaired)
+    .map(({ address }) => ({
+      key: `impaired ${address}`,
+      text: `The server ${address} counts as lost: its disk is full, or its log is being repaired.`,
+    }));
   const all = [
+    down.map((line) =>
+      h(
+        'div',
+        { class: 'notice bad', key: `down ${line.kind} ${line.namespace}/${line.name}` },
+        mark('bad'),
+        h('span', objectLink(line), ` is ${line.ready ? 'partly ' : ''}down: ${line.state}`),
+      ),
+    ),
     freezes.map(({ name, until, reason, only = [] }) =>
       h(
         'div',
@@ -83,7 +100,7 @@ function notices({ freezes = [], sources, log }) {
         actions.thaw(name),
       ),
     ),
-    [...failing, ...lost].map(({ key, text }) =>
+    [...failing, ...lost, ...impaired].map(({ key, text }) =>
       h('div', { class: 'notice bad', key }, mark('bad'), h('span', text)),
     ),
   ].flat();

@@ -41,7 +41,7 @@ const SERVER_TAINTS: [&str; 2] = [ROLE, "node-role.kubernetes.io/master"];
 const GIVEN: &str = "node.mainstay.io/role-taints";
 const SILENT: &str = "NodeStatusUnknown";
 /// The reason in the condition of a pod that is not ready because its node is silent.
-const POD_SILENT: &str = "NodeNotReady";
+const POD_SILENT: &str = health::NODE_NOT_READY;
 /// The percentage of nodes that are not ready from which on no pod is evicted: a fault of the
 /// control plane or the network is then likelier than faults of so many nodes (Kubernetes'
 /// unhealthy zone threshold, for 3 nodes and more).

@@ -10,7 +10,6 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use model::{Object, Timestamp};
 use state::View;
 
-use super::cause;
 use crate::{Inputs, pods};
 
 /// Restarts after which a container counts as hopeless. The pauses before them are at least 0, 10,
@@ -65,7 +64,7 @@ pub(crate) fn outlook(view: &View, all: &[&Object], inputs: &Inputs<'_>) -> Outl
 }
 
 fn of_pod(view: &View, object: &Object, pod: &Pod, inputs: &Inputs<'_>) -> Outlook {
-    let Some((reason, _)) = cause::of(pod) else { return Outlook::Open(None) };
+    let Some(health::Cause { reason, .. }) = health::cause(pod) else { return Outlook::Open(None) };
     let hopeless = |text: String| Outlook::Hopeless { reason: reason.clone(), text };
     let restarts = containers(pod).filter(|c| !c.ready).map(|c| c.restart_count).max().unwrap_or(0);
     // For a Job, its own limit decides about restarts.

@@ -19,15 +19,16 @@ pub mod signatures;
 pub mod source_order;
 pub mod source_policy;
 pub mod units;
+pub mod vet;
 
 pub(super) mod candidate;
-pub(super) mod cause;
 pub(super) mod commit;
 pub(super) mod commit_conditions;
 pub(super) mod commit_policy;
 pub(super) mod commit_timings;
 pub(super) mod deadline;
 pub(super) mod forecast;
+pub(super) mod forecast_storage;
 pub(super) mod health;
 pub(super) mod hook;
 pub(super) mod hopeless;

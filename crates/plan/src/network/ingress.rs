@@ -10,8 +10,8 @@ use k8s_openapi::api::{
         IngressPortStatus,
     },
 };
-use kinds::{INGRESS_CONDITION, TlsFault, is_own_ingress, tls_hosts, tls_secret};
-use model::{GroupKind, Key, Object};
+use kinds::{INGRESS_CONDITION, TlsFault, is_own_ingress, tls_hosts, tls_secret, validity};
+use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
 
 use crate::{Controller, Inputs, Plan, batch::Batch, still};
@@ -48,7 +48,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if is_moved || key.is::<IngressClass>() { all(view) } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     let found = view.object(key).filter(|object| !object.is_terminating());
     let Some((object, ingress)) = found.and_then(|o| Some((o, o.view::<Ingress>()?))) else {
         return Plan::default();
@@ -60,7 +60,7 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
     }
     let addresses: BTreeSet<String> =
         view.list::<Node>(None).filter_map(|(_, node)| address(node)).collect();
-    let faults = faults(view, ingress);
+    let faults = faults(view, ingress, inputs.now);
     let ports: Vec<_> = faults.iter().map(port).collect();
     let ports = Some(ports).filter(|all| !all.is_empty());
     let reached =
@@ -79,15 +79,27 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
         status.load_balancer = Some(balancer);
         batch.status(object, &status);
     }
-    batch.into_plan(None)
+    let expiries = secrets(ingress).into_iter().filter_map(|key| expiry(view, &key).ok()?);
+    batch.into_plan(expiries.filter(|at| *at > inputs.now).min())
+}
+
+fn secrets(ingress: &Ingress) -> BTreeSet<Key> {
+    tls_hosts(ingress).into_values().flatten().collect()
+}
+
+/// The time at which the certificate of a Secret expires; `None` when the Secret is sealed.
+fn expiry(view: &View, secret: &Key) -> Result<Option<Timestamp>, TlsFault> {
+    Ok(validity(&tls_secret(view.object(secret))?.chain).map(|(_, end)| end))
 }
 
 /// The Secrets of an Ingress without a usable certificate, by name.
-fn faults(view: &View, ingress: &Ingress) -> Vec<(String, TlsFault)> {
-    let secrets: BTreeSet<Key> = tls_hosts(ingress).into_values().flatten().collect();
-    let fault =
-        |secret: &Key| Some((secret.name.to_string(), tls_secret(view.object(secret)).err()?));
-    secrets.iter().filter_map(fault).take(FAULTS_MAX).collect()
+fn faults(view: &View, ingress: &Ingress, now: Timestamp) -> Vec<(String, TlsFault)> {
+    let fault = |secret: &Key| match expiry(view, secret) {
+        Ok(end) => end.is_some_and(|end| end <= now).then_some(TlsFault::Expired),
+        Err(fault) => Some(fault),
+    };
+    let named = |secret: Key| Some((secret.name.to_string(), fault(&secret)?));
+    secrets(ingress).into_iter().filter_map(named).take(FAULTS_MAX).collect()
 }
 
 /// A fault in the form of the status: `name-of-the-secret/SecretMissing`.

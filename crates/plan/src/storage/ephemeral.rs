@@ -46,25 +46,33 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
     let Some(object) = view.object(key) else { return Plan::default() };
-    let pod = object.view::<Pod>().filter(|pod| pods::is_active(object, pod));
-    let Some(spec) = pod.and_then(|pod| pod.spec.as_ref()) else { return Plan::default() };
+    if object.view::<Pod>().is_some_and(|pod| pods::is_active(object, pod)) {
+        missing_claims(view, object).iter().for_each(|claim| batch.create(claim));
+    }
+    batch.into_plan(None)
+}
+
+/// The claims that a pod's templates describe and that do not exist yet.
+pub(crate) fn missing_claims(view: &View, pod: &Object) -> Vec<PersistentVolumeClaim> {
+    let Some(spec) = pod.view::<Pod>().and_then(|pod| pod.spec.as_ref()) else { return Vec::new() };
     let templates = spec.volumes.iter().flatten().filter_map(|volume| volume.ephemeral.as_ref());
-    let wanted = claims(key, spec).filter(|claim| claim.is_ephemeral).zip(templates);
-    for (claim, source) in wanted.filter(|(claim, _)| view.object(&claim.key).is_none()) {
+    let wanted = claims(pod.key(), spec).filter(|claim| claim.is_ephemeral).zip(templates);
+    let missing = wanted.filter(|(claim, _)| view.object(&claim.key).is_none());
+    let missing = missing.map(|(claim, source)| {
         let template = source.volume_claim_template.clone().unwrap_or_default();
         let made = template.metadata.unwrap_or_default();
-        batch.create(&PersistentVolumeClaim {
+        PersistentVolumeClaim {
             metadata: ObjectMeta {
                 name: Some(claim.key.name.to_string()),
                 namespace: Some(claim.key.namespace.to_string()),
                 labels: made.labels,
                 annotations: made.annotations,
-                owner_references: Some(vec![controlled_by(object)]),
+                owner_references: Some(vec![controlled_by(pod)]),
                 ..ObjectMeta::default()
             },
             spec: Some(template.spec),
             status: None,
-        });
-    }
-    batch.into_plan(None)
+        }
+    });
+    missing.collect()
 }

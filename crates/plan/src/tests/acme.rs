@@ -107,8 +107,9 @@ fn a_certificate_is_renewed_after_two_thirds_of_its_time() {
     world.put(by_issuer());
     let order = due(&world).0.remove(0);
     world.done(acme::begin(world.view(), &order, world.now));
-    let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
-    world.done(acme::finish(world.view(), &order, CHAIN, key));
+    // Nothing signs here: a key matches when it contains the public key, as the certificate does.
+    let key = CHAIN.replace("CERTIFICATE", "PRIVATE KEY");
+    world.done(acme::finish(world.view(), &order, CHAIN, &key));
     let at = |text: &str| {
         let time: k8s_openapi::jiff::Timestamp = text.parse().unwrap();
         Timestamp(time.as_millisecond())

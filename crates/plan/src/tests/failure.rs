@@ -80,10 +80,10 @@ fn a_rollout_that_fails_goes_back_and_is_taken_back_once() {
 
         This reverts commit bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb.
 
-        Its rollout failed (DeadlineExceeded): Deployment default/web: 1 pods of an earlier version are still there
+        Its rollout failed (DeadlineExceeded): Deployment default/web: 1 pod of an earlier version is still there
         The cluster went back to aaaaaaa at once.
 
-        - web.yaml:3: Deployment default/web: 1 pods of an earlier version are still there
+        - web.yaml:3: Deployment default/web: 1 pod of an earlier version is still there
 
         Mainstay-Reverts: bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb
     "#]]

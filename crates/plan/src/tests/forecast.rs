@@ -9,7 +9,7 @@ use state::{DesiredObject, MAIN_SOURCE, Origin};
 use super::world::{World, admitted, deployment, pod};
 use crate::forecast;
 
-fn desired(value: &Value) -> DesiredObject {
+pub(super) fn desired(value: &Value) -> DesiredObject {
     let origin = Origin {
         source: MAIN_SOURCE.into(),
         commit: CommitId::parse(&"c".repeat(40)).unwrap(),
@@ -42,7 +42,7 @@ fn sized(name: &str, replicas: i32, image: &str, cpu: &str) -> Value {
     value
 }
 
-fn check(world: &World, wanted: &[Value], deletes: &[Key], expected: Expect) {
+pub(super) fn check(world: &World, wanted: &[Value], deletes: &[Key], expected: Expect) {
     let wanted: Vec<DesiredObject> = wanted.iter().map(desired).collect();
     let found = forecast(world.view(), &wanted, deletes, world.now);
     let placed = found.placed.iter().map(|((key, node), n)| format!("{n} of {key} on {node}\n"));

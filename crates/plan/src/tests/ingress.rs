@@ -136,3 +136,29 @@ fn a_certificate_that_cannot_be_shown_is_told_once() {
         "{messages:?}"
     );
 }
+
+#[test]
+fn a_wrong_key_and_an_expired_certificate_are_reported() {
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+    // Valid until 2026-04-01. Nothing signs here: a key matches when it contains the public key.
+    let chain = include_str!("certificate.pem");
+    let with_key = |key: &str| {
+        secret(
+            "cert",
+            json!({ "tls.crt": STANDARD.encode(chain), "tls.key": STANDARD.encode(key) }),
+        )
+    };
+    let mut world = World::new();
+    node(&mut world, "a", "192.0.2.1", Some("True"));
+    world.put(ingress("cert"));
+    world.put(with_key("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"));
+    world.settle();
+    assert_eq!(reached(&world), ["192.0.2.1 cert/KeyMismatch"]);
+    assert!(world.messages("KeyMismatch")[0].starts_with("Secret cert has a key in tls.key that"));
+    world.put(with_key(&chain.replace("CERTIFICATE", "PRIVATE KEY")));
+    world.settle();
+    assert_eq!(reached(&world), ["192.0.2.1"]);
+    world.live(3 * 365 * 24 * 3600);
+    world.settle();
+    assert_eq!(reached(&world), ["192.0.2.1 cert/CertificateExpired"]);
+}

@@ -82,7 +82,8 @@ fn it_says_why_pods_are_refused() {
         let status = world.get::<ReplicationController>("web").status.clone().unwrap();
         status.conditions.into_iter().flatten().map(|c| c.type_).collect::<Vec<_>>()
     };
-    assert_eq!((counts(&world).0, failures(&world)), (1, vec!["ReplicaFailure".to_owned()]));
+    assert_eq!(counts(&world).0, 1);
+    assert_eq!(failures(&world), ["ReplicaFailure", "Unavailable"]);
     assert_eq!(world.full_pass(), Vec::<String>::new(), "what was told is not told again");
     world.put(quota("2"));
     world.roll();

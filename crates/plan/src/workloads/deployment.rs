@@ -562,7 +562,7 @@ fn is_recreate(spec: &DeploymentSpec) -> bool {
     spec.strategy.as_ref().and_then(|s| s.type_.as_deref()) == Some("Recreate")
 }
 
-fn limits(spec: &DeploymentSpec) -> Limits {
+pub(crate) fn limits(spec: &DeploymentSpec) -> Limits {
     if is_recreate(spec) {
         return Limits::NONE;
     }

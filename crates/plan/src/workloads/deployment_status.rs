@@ -183,6 +183,14 @@ fn counted(rollout: &Rollout<'_>) -> DeploymentStatus {
     };
     let says = Says { kind: "Available", status: answer, reason, message: text.to_owned() };
     set(&mut status, says, rollout.inputs.now);
+    // When `maxUnavailable` covers all replicas, `Available` is true without a single pod.
+    if enough && available == 0 && rollout.desired() > 0 {
+        let (reason, message) = ("NoReplicasAvailable", "No pod is available.".to_owned());
+        let says = Says { kind: health::UNAVAILABLE, status: "True", reason, message };
+        set(&mut status, says, rollout.inputs.now);
+    } else {
+        remove(&mut status, health::UNAVAILABLE);
+    }
     status
 }
 

@@ -7,6 +7,7 @@
 pub mod autoscaler;
 pub mod rollout;
 
+mod availability;
 pub(super) mod conditions;
 pub(super) mod cron_job;
 pub(super) mod daemon_set;

@@ -12,7 +12,7 @@ use std::{
 use k8s_openapi::{
     Metadata, Resource,
     api::{
-        apps::v1::{ReplicaSet, ReplicaSetSpec, ReplicaSetStatus},
+        apps::v1::{Deployment, ReplicaSet, ReplicaSetSpec, ReplicaSetStatus},
         core::v1::{
             LimitRange, Namespace, Pod, ReplicationController, ReplicationControllerSpec,
             ResourceQuota, ServiceAccount,
@@ -25,6 +25,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use state::{Change, View};
 
 use super::{
+    availability::Availability,
     conditions::{FAILURE, recast, tell_refusal},
     offspring::{self, BURST_MAX, CreationResult, pod_of},
     owners,
@@ -187,6 +188,12 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     {
         batch.warning(object, T::NAME, "FailedCreate", format!("Error creating: {refused}"));
     }
+    // A Deployment records the availability of all its sets together.
+    let is_alone = object.controller().is_none_or(|owner| !owner.kind.is::<Deployment>());
+    let number = |n: i32| usize::try_from(n).unwrap_or(0);
+    let needed = if is_alone { number(set.spec.replicas.unwrap_or(1)) } else { 0 };
+    Availability::strict(needed, number(status.available_replicas.unwrap_or(0)))
+        .record(&mut status.conditions, inputs.now);
     let retry = made.refused.map(|_| inputs.now.plus_seconds(REFUSED_SECONDS));
     wake_at = wake_at.into_iter().chain(retry).chain(next_removal).min();
     let status = T::own_fields(status);

@@ -1,5 +1,6 @@
 //! The cluster at a glance: its commit, its workloads, its nodes and its last commits.
 
+use health::Health;
 use k8s_openapi::api::core::v1::Node;
 use kinds::{Commit, CommitState};
 use model::Object;
@@ -12,9 +13,8 @@ use super::{
 use crate::{
     amounts,
     cluster::{lasting_node_summary, newest_commit, running, short},
-    health::{Health, health, lasting_health},
     history::{CommitLine, history, state_word},
-    page::workloads,
+    unhealthy::workloads,
 };
 
 /// Width of the drawing: that of a page at Git hosts.
@@ -62,12 +62,12 @@ fn headline(view: &View, canvas: &mut Canvas) -> String {
     canvas.text((x, 48), room, &parts);
     let is_run = running(view).is_some_and(|running| running.metadata.name == newest.metadata.name);
     let mut more = format!("by {}", spec.author);
+    if let Some(running) = running(view).filter(|_| !is_run) {
+        let (id, subject) = (short_id(running), &running.spec.subject);
+        more = format!("by {} · the cluster runs {id} “{subject}”", spec.author);
+    }
     if !status.message.is_empty() {
         more += &format!(" · {}", status.message);
-    }
-    if let Some(running) = running(view).filter(|_| !is_run) {
-        more =
-            format!("The cluster runs {} “{}” · {more}", short_id(running), running.spec.subject);
     }
     canvas.text((x, 70), room, &[(Font::Small, &more)]);
     format!("{word}: {id} {}", spec.subject)
@@ -90,7 +90,7 @@ fn draw_workloads(view: &View, (x, y): Point, canvas: &mut Canvas) -> usize {
         .iter()
         .take(SQUARES_MAX)
         .map(|object| {
-            let health = lasting_health(object);
+            let health = health::of(view, object);
             let tone = tone_of(health.settled, &health.reason);
             (*object, health, tone)
         })
@@ -137,10 +137,10 @@ fn draw_squares(drawn: &[(&Object, Health, Tone)], (x, y): Point, canvas: &mut C
 fn draw_nodes(view: &View, (x, y): Point, canvas: &mut Canvas) -> usize {
     let tone = |object: &Object, node: &Node| {
         let is_open = node.spec.as_ref().and_then(|spec| spec.unschedulable) != Some(true);
-        match (health(object).settled, is_open) {
-            (true, true) => Tone::Good,
-            (true, false) => Tone::Busy,
-            (false, _) => Tone::Bad,
+        match health::of_status(object) {
+            Health { ready: 0, .. } => Tone::Bad,
+            Health { settled: true, .. } if is_open => Tone::Good,
+            _ => Tone::Busy,
         }
     };
     let nodes = view.agent_nodes().map(|(object, node)| (tone(object, node), node));
@@ -152,7 +152,10 @@ fn draw_nodes(view: &View, (x, y): Point, canvas: &mut Canvas) -> usize {
     for (tone, node) in nodes.iter().take(NODES_MAX) {
         let node = lasting_node_summary(view, node);
         canvas.dot((x + 4, y + 10), 4, *tone);
-        canvas.text((x + 16, y + 15), COLUMN - 120, &[(Font::Plain, &node.name)]);
+        let pressure = node.pressure.iter().map(|kind| format!("  {kind}")).collect::<String>();
+        let mut parts = vec![(Font::Plain, &*node.name)];
+        parts.extend((!pressure.is_empty()).then_some((Font::Small, &*pressure)));
+        canvas.text((x + 16, y + 15), COLUMN - 120, &parts);
         let pods = if node.pods == 1 { "1 pod".to_owned() } else { format!("{} pods", node.pods) };
         canvas.text_before((x + COLUMN, y + 15), 90, Font::Small, &pods);
         let half = (COLUMN - 16 - MARGIN) / 2;

@@ -154,6 +154,7 @@ fn take_step(
     {
         batch.event(object, NAME, WAITING, why);
     }
+    step::availability(&places, limits).record(&mut conditions, now);
     status.conditions = recast(conditions);
     let live = places.iter().flat_map(|place| &place.pods).map(|pod| revisions::of_pod(pod.object));
     revisions.clean_up(set.spec.revision_history_limit, &live.collect(), batch);

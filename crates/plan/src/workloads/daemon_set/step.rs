@@ -4,7 +4,7 @@ use k8s_openapi::{api::apps::v1::DaemonSet, apimachinery::pkg::util::intstr::Int
 use model::{Object, Timestamp};
 
 use super::places::{DaemonPod, Place};
-use crate::workloads::rollout::share;
+use crate::workloads::{availability::Availability, rollout::share};
 
 /// How an update replaces pods, and how many at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +65,21 @@ pub(super) fn survivors<'a>(places: &[Place<'a>], count: usize) -> Work<'a> {
     let empty = places.iter().filter(|place| place.should_run && place.pods.is_empty());
     empty.take(count).for_each(|place| work.create(place));
     work
+}
+
+/// How many nodes have an available pod, and how many an update may leave without one.
+pub(super) fn availability(places: &[Place<'_>], limits: Limits) -> Availability {
+    let desired = || places.iter().filter(|place| place.should_run);
+    let has_old = desired().flat_map(|place| &place.pods).any(|pod| !pod.is_new);
+    Availability {
+        desired: desired().count(),
+        available: desired().filter(|place| place.pods.iter().any(|pod| pod.is_available)).count(),
+        has_outdated: has_old && limits != Limits::OnDelete,
+        max_unavailable: match limits {
+            Limits::Unavailable(most) => most,
+            Limits::OnDelete | Limits::Surge(_) => 0,
+        },
+    }
 }
 
 /// The next step.

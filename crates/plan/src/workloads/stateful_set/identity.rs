@@ -27,7 +27,7 @@ pub(super) fn ordinal_of(set: &str, pod: &str) -> Option<i32> {
 }
 
 /// The pod with this number.
-pub(super) fn pod(
+pub(crate) fn pod(
     object: &Object,
     set: &StatefulSet,
     ordinal: i32,
@@ -68,7 +68,7 @@ fn claim_name(template: &str, set: &Object, ordinal: i32) -> String {
 }
 
 /// Whether the name of a claim belongs to this set.
-pub(super) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
+pub(crate) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
     let name = set.metadata.name.as_deref().unwrap_or_default();
     templates(set).any(|template| {
         let template = template.metadata.name.as_deref().unwrap_or_default();
@@ -77,7 +77,7 @@ pub(super) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
 }
 
 /// The claims of the pod with this number.
-pub(super) fn claims(
+pub(crate) fn claims(
     object: &Object,
     set: &StatefulSet,
     ordinal: i32,

@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{Controller, Inputs, Plan, batch::Batch, condition::WAITING, order, pods};
 
-mod identity;
+pub(crate) mod identity;
 mod step;
 
 const NAME: &str = "statefulset-controller";
@@ -181,6 +181,7 @@ impl<'a> Step<'a, '_> {
         {
             self.batch.event(self.object, NAME, WAITING, why);
         }
+        step::availability(&members, &rules).record(&mut conditions, now);
         status.conditions = recast(conditions);
         let mut live: BTreeSet<&str> = members.values().map(|member| member.revision).collect();
         live.extend(status.current_revision.as_deref());

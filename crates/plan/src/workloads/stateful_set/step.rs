@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use model::Object;
 
-use crate::workloads::rollout::share;
+use crate::workloads::{availability::Availability, rollout::share};
 
 /// One pod of the StatefulSet.
 #[derive(Debug)]
@@ -87,6 +87,20 @@ impl<'a> Rules<'a> {
     /// Whether the update replaces a pod.
     fn replaces(&self, ordinal: i32, member: &Member<'_>) -> bool {
         self.update != Update::OnDelete && self.is_new(ordinal) && member.revision != self.newest
+    }
+}
+
+/// How many of the desired pods are available, and how many an update may take away.
+pub(super) fn availability(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Availability {
+    let desired = || members.iter().filter(|(ordinal, _)| rules.ordinals().contains(ordinal));
+    Availability {
+        desired: rules.ordinals().len(),
+        available: desired().filter(|(_, member)| member.is_available).count(),
+        has_outdated: desired().any(|(ordinal, member)| rules.replaces(*ordinal, member)),
+        max_unavailable: match rules.update {
+            Update::OnDelete => 0,
+            Update::Partition { most, .. } => most,
+        },
     }
 }
 

@@ -4,9 +4,10 @@ use kinds::gateway::{Gateway, GrpcRoute, HttpRoute};
 use model::Object;
 use serde_json::Value;
 
-/// The fault of a Gateway or a route, in one word and one sentence; `None` for an object of another
-/// kind.
-pub(crate) fn gateway_fault(object: &Object) -> Option<Result<(), (String, String)>> {
+use crate::value::Health;
+
+/// The health of a Gateway or a route; `None` for an object of another kind.
+pub(crate) fn of_status(object: &Object) -> Option<Health> {
     let key = object.key();
     let (part, place) = match () {
         () if key.is::<Gateway>() => ("listeners", "no node answers for it"),
@@ -18,7 +19,7 @@ pub(crate) fn gateway_fault(object: &Object) -> Option<Result<(), (String, Strin
     let status = object.value().get("status").cloned().unwrap_or_default();
     let parts: Vec<&Value> = status[part].as_array().into_iter().flatten().collect();
     if parts.is_empty() {
-        return Some(Err(("Pending".to_owned(), place.to_owned())));
+        return Some(Health::new(0, 1, "Pending", place));
     }
     let conditions = parts.into_iter().chain([&status]).flat_map(|part| {
         let conditions = part["conditions"].as_array();
@@ -31,7 +32,7 @@ pub(crate) fn gateway_fault(object: &Object) -> Option<Result<(), (String, Strin
         .collect();
     wrong.sort_by_key(|condition| condition["type"] == "Programmed");
     Some(match wrong.first() {
-        Some(condition) => Err((text(&condition["reason"]), text(&condition["message"]))),
-        None => Ok(()),
+        Some(condition) => Health::fault(&text(&condition["reason"]), &text(&condition["message"])),
+        None => Health::healthy("Answers"),
     })
 }
