@@ -38,11 +38,13 @@ pub enum Defect {
     BlindAgent,
     /// An agent does not repeat its reports to the next leader.
     SilentAgent,
+    /// Only the outage of a Deployment degrades a healthy commit.
+    UnseenOutage,
 }
 
 impl Defect {
     /// All faults.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::UnsyncedLog,
         Self::LoneAck,
         Self::ForgottenRequest,
@@ -59,5 +61,6 @@ impl Defect {
         Self::SecondStatus,
         Self::BlindAgent,
         Self::SilentAgent,
+        Self::UnseenOutage,
     ];
 }

@@ -235,12 +235,14 @@ impl World {
     /// Runs a round of the controllers and proposes its commands.
     pub(super) fn drive(&mut self) {
         let (now, clocks, facts) = (self.now, self.clocks(), self.server_facts());
+        let is_blind = self.planted == Some(Defect::UnseenOutage);
         let Some((leading, view)) = self.leads() else { return };
         if leading.drive_at.is_none_or(|at| at > now) {
             return;
         }
         leading.drive_at = None;
-        let planned = leading.driver.next(&view, &leading.agents, facts, clocks);
+        let mut planned = leading.driver.next(&view, &leading.agents, facts, clocks);
+        planned.retain(|proposal| !(is_blind && super::outages::is_unseen(&view, proposal)));
         if planned.is_empty() {
             self.rest(&view);
             return;

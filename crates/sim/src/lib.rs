@@ -29,6 +29,7 @@ mod manifest;
 mod names;
 mod node;
 mod observe;
+mod outages;
 mod peace;
 mod questions;
 mod random;

@@ -30,6 +30,9 @@ const DEEDS_MIN: u32 = 4;
 /// The longest duration of a fault, in pauses: in a long run, longer than a node may be silent.
 const FAULT_PAUSES_MAX: f64 = 17.5;
 
+/// One of so many long runs has a workload that is down until the faults end.
+const OUTAGE_EVERY: u64 = 4;
+
 /// The number of people with kubectl.
 const CLIENTS: usize = 3;
 
@@ -185,8 +188,28 @@ impl RandomRun {
                 run.perform(format!("image {app}:{tag} {how}"));
             }
         }
+        if !is_short && seed.is_multiple_of(OUTAGE_EVERY) {
+            run.begin_outage(seed / OUTAGE_EVERY);
+        }
         run.perform(format!("clients {CLIENTS}"));
         run
+    }
+
+    /// Commits a workload, lets it become healthy, and breaks it for the rest of the run. `choice`
+    /// selects its kind and its fault.
+    fn begin_outage(&mut self, choice: u64) {
+        let kinds = ["StatefulSet", "DaemonSet", "ReplicaSet", "Deployment"];
+        let kind = kinds[(choice % 4) as usize];
+        self.perform("nodes label.role=store store".to_owned());
+        self.perform(format!("deploy store kind={kind} select=role:store"));
+        self.perform("commit c0 store".to_owned());
+        self.perform("wait 10s".to_owned());
+        let commands: &[&str] = match choice / 4 % 3 {
+            0 => &["image store:1 never-ready", "wait 45s"],
+            1 => &["image store:1 exits 1 after 100ms", "try crash any 0", "wait 45s"],
+            _ => &["power off store", "wait 100s"],
+        };
+        commands.iter().for_each(|command| self.perform((*command).to_owned()));
     }
 
     fn draw(&mut self, count: u64) -> u64 {

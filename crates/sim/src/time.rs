@@ -22,6 +22,7 @@ impl World {
             *self.covered.events.entry(what.name()).or_default() += 1;
             self.happen(what);
             self.examine_log();
+            self.examine_outages();
         }
         true
     }

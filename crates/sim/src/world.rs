@@ -15,7 +15,7 @@ use render::FileResult;
 use super::{
     chat::Chat, clients::Client, coverage::Coverage, defect::Defect, happening::Happening,
     history::History, leadership::Leadership, log::Log, machine::Behaviour, node::Node,
-    repository::Repository, story::Story,
+    outages::Outages, repository::Repository, story::Story,
 };
 
 /// The time at which every simulated story begins: 2026-11-21T00:00:00Z.
@@ -69,6 +69,7 @@ pub(super) struct World {
     pub(super) writes: u64,
     pub(super) history: History,
     pub(super) covered: Coverage,
+    pub(super) outages: Outages,
     /// The number of further entries after which the leader stops.
     pub(super) fuse: Option<u32>,
     /// The node of each pod that ran, by the uid of the pod.
@@ -119,6 +120,7 @@ impl World {
             writes: 0,
             history: History::default(),
             covered: Coverage::default(),
+            outages: Outages::default(),
             fuse: None,
             ran_on: BTreeMap::new(),
             single: BTreeSet::new(),

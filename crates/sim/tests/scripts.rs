@@ -29,7 +29,8 @@ const LONG: Duration = Duration::from_secs(60);
 
 /// The planted faults that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
 /// looks for all faults, and the name of one for that one.
-const QUICK: [Defect; 3] = [Defect::ForgottenRequest, Defect::SnapshotGap, Defect::WatchGap];
+const QUICK: [Defect; 4] =
+    [Defect::ForgottenRequest, Defect::SnapshotGap, Defect::WatchGap, Defect::UnseenOutage];
 
 /// Most seeds that one planted fault may take: three minutes in an optimised build.
 const FAULT_SEEDS_MAX: u64 = 1_500;
