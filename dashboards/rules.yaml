@@ -21,10 +21,11 @@ groups:
         annotations:
           summary: A freeze holds the newest commit; the one before it runs on
           description: "`mainstay status` says until when and why; `mainstay thaw` ends it."
+      # The last values count, so that an outage of the servers neither ends nor raises this alert.
       - alert: MainstayCommitReverted
         expr: >-
-          sum(max by (reason) (mainstay_reverts_total))
-          > (sum(max by (reason) (mainstay_reverts_total offset 1h)) or vector(0))
+          sum(max by (reason) (last_over_time(mainstay_reverts_total[1h])))
+          > (sum(max by (reason) (last_over_time(mainstay_reverts_total[1d] offset 1h))) or vector(0))
         labels: { severity: warning }
         annotations:
           summary: The rollout of a commit failed in the last hour, and the cluster went back
@@ -123,3 +124,125 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} ({{ $labels.container }}) is started again and again"
+  - name: mainstay-machines
+    rules:
+      - alert: MainstayAllServersDown
+        expr: absent(mainstay_raft_leader)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No server answers Prometheus; pods keep running, but nothing is admitted or scheduled
+          description: Start the servers. Until then, the alerts about commits, workloads and nodes have no data.
+      - alert: MainstayAgentDisconnected
+        expr: mainstay_agent_session_up == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The agent {{ $labels.instance }} reaches no server"
+      - alert: MainstayNodePressure
+        expr: >-
+          max by (node, condition)
+          (kube_node_status_condition{condition=~"DiskPressure|MemoryPressure|PIDPressure",status="true"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Node {{ $labels.node }} has {{ $labels.condition }} and evicts pods"
+      # By default, a node evicts pods below 10 % (nodefs) and 15 % (imagefs).
+      - alert: MainstayNodeDiskFillingUp
+        expr: >-
+          max by (instance, disk) (
+            mainstay_agent_disk_available_bytes / mainstay_agent_disk_capacity_bytes < 0.2
+            or predict_linear(mainstay_agent_disk_available_bytes[1h], 4 * 3600)
+              / mainstay_agent_disk_capacity_bytes < 0.1
+              and mainstay_agent_disk_available_bytes / mainstay_agent_disk_capacity_bytes < 0.4
+          )
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.disk }} of {{ $labels.instance }} is filling up; the node will evict pods"
+          description: Less than 20 % is free, or less than 10 % will be in four hours.
+      - alert: MainstayServerDiskFillingUp
+        expr: >-
+          max by (instance) (
+            mainstay_raft_disk_available_bytes < 2^30
+            or predict_linear(mainstay_raft_disk_available_bytes[1h], 4 * 3600) < 0
+          )
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of the server {{ $labels.instance }} is filling up"
+          description: Less than 1 GiB is free, or nothing will be in four hours.
+  - name: mainstay-workloads
+    rules:
+      - alert: MainstayWorkloadDown
+        expr: max by (kind, namespace, name) (mainstay_workload_down) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} has fewer available pods than it needs"
+          description: "`mainstay status` names the reason of its pod."
+      - alert: MainstayStatefulSetUnavailable
+        expr: >-
+          max by (namespace, statefulset) (kube_statefulset_status_replicas_available)
+          < max by (namespace, statefulset) (kube_statefulset_replicas)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "StatefulSet {{ $labels.namespace }}/{{ $labels.statefulset }} has fewer available pods than it should"
+      - alert: MainstayDaemonSetUnavailable
+        expr: >-
+          max by (namespace, daemonset) (kube_daemonset_status_number_available)
+          < max by (namespace, daemonset) (kube_daemonset_status_desired_number_scheduled)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "DaemonSet {{ $labels.namespace }}/{{ $labels.daemonset }} lacks an available pod on some nodes"
+      - alert: MainstayJobFailed
+        expr: >-
+          max by (namespace, job_name) (kube_job_failed{condition="true"}) == 1
+          unless on (namespace, job_name) kube_job_owner{owner_kind="CronJob"}
+        labels: { severity: warning }
+        annotations:
+          summary: "Job {{ $labels.namespace }}/{{ $labels.job_name }} has failed"
+          description: The alert ends when the Job is deleted or replaced.
+      - alert: MainstayCronJobFailed
+        expr: max by (namespace, name) (mainstay_object_unhealthy{kind="CronJob"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "CronJob {{ $labels.namespace }}/{{ $labels.name }} has not succeeded since a run failed"
+      - alert: MainstayClaimLost
+        expr: >-
+          max by (namespace, persistentvolumeclaim)
+          (kube_persistentvolumeclaim_status_phase{phase="Lost"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has lost its volume"
+      - alert: MainstayClaimPending
+        expr: >-
+          max by (namespace, persistentvolumeclaim)
+          (kube_persistentvolumeclaim_status_phase{phase="Pending"}) == 1
+        for: 15m
+        labels: { severity: info }
+        annotations:
+          summary: "The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has no volume"
+          description: Its events say why. A claim of the class `local` waits until a pod uses it.
+      - alert: MainstayClaimFillingUp
+        expr: >-
+          max by (namespace, persistentvolumeclaim) (
+            kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.1
+            or predict_linear(kubelet_volume_stats_available_bytes[1h], 4 * 3600) < 0
+              and kubelet_volume_stats_available_bytes / kubelet_volume_stats_capacity_bytes < 0.4
+          )
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is filling up"
+          description: Less than 10 % is free, or nothing will be in four hours.
+      - alert: MainstayRouteUnhealthy
+        expr: >-
+          max by (kind, namespace, name)
+          (mainstay_object_unhealthy{kind=~"Ingress|Gateway|HTTPRoute|GRPCRoute"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }} lacks a backend, an address or a usable certificate"
+          description: "`mainstay status` says which."

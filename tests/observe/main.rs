@@ -3,6 +3,7 @@
 //! not installed); without them the tests print a notice and pass.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
 
+mod alerts;
 mod cluster;
 mod drawing;
 #[path = "../pods/node.rs"]

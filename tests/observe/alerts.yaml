@@ -1,0 +1,406 @@
+# The cases of `promtool test rules` for dashboards/rules.yaml. Each is named after its alert, and has
+# a time at which the alert is silent and one at which it fires. One value is one minute.
+rule_files: [../../dashboards/rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: MainstayCommitRefused
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_commit_state{state="Refused"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitRefused",alertstate="firing",severity="warning"}'
+            value: 1
+  - name: MainstayCommitDegraded
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_commit_state{state="Degraded"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}' }
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitDegraded",alertstate="firing",severity="critical"}'
+            value: 1
+  - name: MainstayCommitHeld
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_commit_state{state="Held"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitHeld",alertstate="firing",severity="info"}'
+            value: 1
+  - name: MainstayCommitReverted
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_reverts_total{reason="DeadlineExceeded"}', values: 2x69 3x4 stale _x15 3x120 }
+    promql_expr_test:
+      - { eval_time: 69m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+      - eval_time: 70m
+        expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning"}'
+            value: 1
+      - eval_time: 85m
+        expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing",severity="warning"}'
+            value: 1
+      - { eval_time: 131m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+      - { eval_time: 145m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+  - name: MainstaySourceNotReady
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_source_ready{source="main"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstaySourceNotReady",alertstate="firing"}' }
+      - eval_time: 10m
+        expr: 'ALERTS{alertname="MainstaySourceNotReady",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstaySourceNotReady",alertstate="firing",severity="warning",source="main"}'
+            value: 1
+  - name: MainstayNoLeader
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_raft_leader{instance="a"}', values: 1x4 0x20 }
+      - { series: 'mainstay_raft_leader{instance="b"}', values: 0x25 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: 'ALERTS{alertname="MainstayNoLeader",alertstate="firing"}' }
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayNoLeader",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayNoLeader",alertstate="firing",severity="critical"}'
+            value: 1
+  - name: MainstayNoServerMayBeLost
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_raft_losses_tolerated', values: 0x9 1x4 0x10 }
+      - { series: 'mainstay_raft_members{role="voter"}', values: 1x9 3x15 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayNoServerMayBeLost",alertstate="firing"}' }
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayNoServerMayBeLost",alertstate="firing"}' }
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstayNoServerMayBeLost",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayNoServerMayBeLost",alertstate="firing",severity="critical"}'
+            value: 1
+  - name: MainstayDiskFull
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_raft_storage_full{instance="a"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: 'ALERTS{alertname="MainstayDiskFull",alertstate="firing"}' }
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayDiskFull",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayDiskFull",alertstate="firing",severity="critical",instance="a"}'
+            value: 1
+  - name: MainstayDiskSlow
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_raft_disk_slow{instance="a"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: 'ALERTS{alertname="MainstayDiskSlow",alertstate="firing"}' }
+      - eval_time: 15m
+        expr: 'ALERTS{alertname="MainstayDiskSlow",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayDiskSlow",alertstate="firing",severity="warning",instance="a"}'
+            value: 1
+  - name: MainstayStateNearlyFull
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_state_bytes', values: 79x4 81x20 }
+      - { series: 'mainstay_state_quota_bytes', values: 100x25 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: 'ALERTS{alertname="MainstayStateNearlyFull",alertstate="firing"}' }
+      - eval_time: 15m
+        expr: 'ALERTS{alertname="MainstayStateNearlyFull",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayStateNearlyFull",alertstate="firing",severity="warning"}'
+            value: 1
+  - name: MainstayAuditEventsLost
+    interval: 1m
+    input_series:
+      - { series: 'apiserver_audit_error_total{instance="a",plugin="log"}', values: 0x4 1x25 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayAuditEventsLost",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayAuditEventsLost",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayAuditEventsLost",alertstate="firing",severity="critical",instance="a"}'
+            value: 1
+      - { eval_time: 25m, expr: 'ALERTS{alertname="MainstayAuditEventsLost",alertstate="firing"}' }
+  - name: MainstayStatusNotWritten
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_export_outbox_items', values: 0x4 2x20 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: 'ALERTS{alertname="MainstayStatusNotWritten",alertstate="firing"}' }
+      - eval_time: 15m
+        expr: 'ALERTS{alertname="MainstayStatusNotWritten",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayStatusNotWritten",alertstate="firing",severity="warning"}'
+            value: 1
+  - name: MainstayNoticesNotTaken
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_notify_deliveries_total{result="failed"}', values: 0x4 1x20 }
+      - { series: 'mainstay_notify_deliveries_total{result="done"}', values: 0+1x25 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayNoticesNotTaken",alertstate="firing"}' }
+      - eval_time: 10m
+        expr: 'ALERTS{alertname="MainstayNoticesNotTaken",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayNoticesNotTaken",alertstate="firing",severity="warning"}'
+            value: 1
+  - name: MainstayNodeNotReady
+    interval: 1m
+    input_series:
+      - { series: 'kube_node_status_condition{node="n1",condition="Ready",status="true"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 6m, expr: 'ALERTS{alertname="MainstayNodeNotReady",alertstate="firing"}' }
+      - eval_time: 7m
+        expr: 'ALERTS{alertname="MainstayNodeNotReady",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayNodeNotReady",alertstate="firing",severity="critical",node="n1"}'
+            value: 1
+  - name: MainstayEngineDown
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_agent_docker_up{instance="a"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 5m, expr: 'ALERTS{alertname="MainstayEngineDown",alertstate="firing"}' }
+      - eval_time: 6m
+        expr: 'ALERTS{alertname="MainstayEngineDown",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayEngineDown",alertstate="firing",severity="critical",instance="a"}'
+            value: 1
+  - name: MainstayConnectionTableNearlyFull
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_agent_conntrack_entries{instance="a"}', values: 79x4 81x20 }
+      - { series: 'mainstay_agent_conntrack_limit{instance="a"}', values: 100x25 }
+      - { series: 'mainstay_agent_conntrack_entries{instance="b"}', values: 5x25 }
+      - { series: 'mainstay_agent_conntrack_limit{instance="b"}', values: 0x25 }
+    promql_expr_test:
+      - { eval_time: 6m, expr: 'ALERTS{alertname="MainstayConnectionTableNearlyFull",alertstate="firing"}' }
+      - eval_time: 7m
+        expr: 'ALERTS{alertname="MainstayConnectionTableNearlyFull",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayConnectionTableNearlyFull",alertstate="firing",severity="warning",instance="a"}'
+            value: 1
+  - name: MainstayDeploymentUnavailable
+    interval: 1m
+    input_series:
+      - { series: 'kube_deployment_status_replicas_available{namespace="shop",deployment="app"}', values: 2x4 1x20 }
+      - { series: 'kube_deployment_spec_replicas{namespace="shop",deployment="app"}', values: 2x25 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: 'ALERTS{alertname="MainstayDeploymentUnavailable",alertstate="firing"}' }
+      - eval_time: 15m
+        expr: 'ALERTS{alertname="MainstayDeploymentUnavailable",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayDeploymentUnavailable",alertstate="firing",severity="warning",namespace="shop",deployment="app"}'
+            value: 1
+  - name: MainstayStatefulSetUnavailable
+    interval: 1m
+    input_series:
+      - { series: 'kube_statefulset_status_replicas_available{namespace="shop",statefulset="app"}', values: 2x4 1x20 }
+      - { series: 'kube_statefulset_replicas{namespace="shop",statefulset="app"}', values: 2x25 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: 'ALERTS{alertname="MainstayStatefulSetUnavailable",alertstate="firing"}' }
+      - eval_time: 15m
+        expr: 'ALERTS{alertname="MainstayStatefulSetUnavailable",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayStatefulSetUnavailable",alertstate="firing",severity="warning",namespace="shop",statefulset="app"}'
+            value: 1
+  - name: MainstayDaemonSetUnavailable
+    interval: 1m
+    input_series:
+      - { series: 'kube_daemonset_status_number_available{namespace="shop",daemonset="app"}', values: 2x4 1x20 }
+      - { series: 'kube_daemonset_status_desired_number_scheduled{namespace="shop",daemonset="app"}', values: 2x25 }
+    promql_expr_test:
+      - { eval_time: 14m, expr: 'ALERTS{alertname="MainstayDaemonSetUnavailable",alertstate="firing"}' }
+      - eval_time: 15m
+        expr: 'ALERTS{alertname="MainstayDaemonSetUnavailable",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayDaemonSetUnavailable",alertstate="firing",severity="warning",namespace="shop",daemonset="app"}'
+            value: 1
+  - name: MainstayContainerRestarts
+    interval: 1m
+    input_series:
+      - { series: 'kube_pod_container_status_restarts_total{namespace="shop",pod="web-1",container="main"}', values: 0x14 1x4 2+1x10 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing"}' }
+      - eval_time: 23m
+        expr: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayContainerRestarts",alertstate="firing",severity="warning",namespace="shop",pod="web-1",container="main"}'
+            value: 1
+  - name: MainstayAllServersDown
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_raft_leader{instance="a"}', values: 1x2 stale }
+      - { series: 'mainstay_raft_leader{instance="b"}', values: 0x9 stale _x4 1x5 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayAllServersDown",alertstate="firing"}' }
+      - eval_time: 11m
+        expr: 'ALERTS{alertname="MainstayAllServersDown",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayAllServersDown",alertstate="firing",severity="critical"}'
+            value: 1
+      - { eval_time: 16m, expr: 'ALERTS{alertname="MainstayAllServersDown",alertstate="firing"}' }
+  - name: MainstayAgentDisconnected
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_agent_session_up{instance="a"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 6m, expr: 'ALERTS{alertname="MainstayAgentDisconnected",alertstate="firing"}' }
+      - eval_time: 7m
+        expr: 'ALERTS{alertname="MainstayAgentDisconnected",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayAgentDisconnected",alertstate="firing",severity="warning",instance="a"}'
+            value: 1
+  - name: MainstayNodePressure
+    interval: 1m
+    input_series:
+      - { series: 'kube_node_status_condition{node="n1",condition="DiskPressure",status="true"}', values: 0x4 1x20 }
+      - { series: 'kube_node_status_condition{node="n1",condition="DiskPressure",status="false"}', values: 1x4 0x20 }
+      - { series: 'kube_node_status_condition{node="n1",condition="Ready",status="true"}', values: 1x25 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayNodePressure",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayNodePressure",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayNodePressure",alertstate="firing",severity="critical",node="n1",condition="DiskPressure"}'
+            value: 1
+  - name: MainstayNodeDiskFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_agent_disk_available_bytes{instance="low",disk="nodefs"}', values: 190x20 }
+      - { series: 'mainstay_agent_disk_capacity_bytes{instance="low",disk="nodefs"}', values: 1000x20 }
+      - { series: 'mainstay_agent_disk_available_bytes{instance="steady",disk="nodefs"}', values: 250x20 }
+      - { series: 'mainstay_agent_disk_capacity_bytes{instance="steady",disk="nodefs"}', values: 1000x20 }
+      - { series: 'mainstay_agent_disk_available_bytes{instance="fast",disk="nodefs"}', values: 390-2x20 }
+      - { series: 'mainstay_agent_disk_capacity_bytes{instance="fast",disk="nodefs"}', values: 1000x20 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayNodeDiskFillingUp",alertstate="firing"}' }
+      - eval_time: 12m
+        expr: 'ALERTS{alertname="MainstayNodeDiskFillingUp",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayNodeDiskFillingUp",alertstate="firing",severity="warning",instance="low",disk="nodefs"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayNodeDiskFillingUp",alertstate="firing",severity="warning",instance="fast",disk="nodefs"}'
+            value: 1
+  - name: MainstayServerDiskFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_raft_disk_available_bytes{instance="low"}', values: 1000000000x20 }
+      - { series: 'mainstay_raft_disk_available_bytes{instance="steady"}', values: 2000000000x20 }
+      - { series: 'mainstay_raft_disk_available_bytes{instance="fast"}', values: 9000000000-50000000x20 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayServerDiskFillingUp",alertstate="firing"}' }
+      - eval_time: 12m
+        expr: 'ALERTS{alertname="MainstayServerDiskFillingUp",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayServerDiskFillingUp",alertstate="firing",severity="warning",instance="low"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayServerDiskFillingUp",alertstate="firing",severity="warning",instance="fast"}'
+            value: 1
+  - name: MainstayClaimFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'kubelet_volume_stats_available_bytes{namespace="shop",persistentvolumeclaim="low"}', values: 90x20 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{namespace="shop",persistentvolumeclaim="low"}', values: 1000x20 }
+      - { series: 'kubelet_volume_stats_available_bytes{namespace="shop",persistentvolumeclaim="steady"}', values: 150x20 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{namespace="shop",persistentvolumeclaim="steady"}', values: 1000x20 }
+      - { series: 'kubelet_volume_stats_available_bytes{namespace="shop",persistentvolumeclaim="fast"}', values: 390-2x20 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{namespace="shop",persistentvolumeclaim="fast"}', values: 1000x20 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayClaimFillingUp",alertstate="firing"}' }
+      - eval_time: 7m
+        expr: 'ALERTS{alertname="MainstayClaimFillingUp",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayClaimFillingUp",alertstate="firing",severity="warning",namespace="shop",persistentvolumeclaim="low"}'
+            value: 1
+          - labels: 'ALERTS{alertname="MainstayClaimFillingUp",alertstate="firing",severity="warning",namespace="shop",persistentvolumeclaim="fast"}'
+            value: 1
+  - name: MainstayWorkloadDown
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_workload_down{kind="StatefulSet",namespace="shop",name="db"}', values: 1x5 stale }
+    promql_expr_test:
+      - { eval_time: 1m, expr: 'ALERTS{alertname="MainstayWorkloadDown",alertstate="firing"}' }
+      - eval_time: 2m
+        expr: 'ALERTS{alertname="MainstayWorkloadDown",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayWorkloadDown",alertstate="firing",severity="critical",kind="StatefulSet",namespace="shop",name="db"}'
+            value: 1
+      - { eval_time: 6m, expr: 'ALERTS{alertname="MainstayWorkloadDown",alertstate="firing"}' }
+  - name: MainstayJobFailed
+    interval: 1m
+    input_series:
+      - { series: 'kube_job_failed{namespace="shop",job_name="migrate",condition="true"}', values: 0x4 1x20 }
+      - { series: 'kube_job_owner{namespace="shop",job_name="migrate"}', values: 1x25 }
+      - { series: 'kube_job_failed{namespace="shop",job_name="dump-1",condition="true"}', values: 1x25 }
+      - { series: 'kube_job_owner{namespace="shop",job_name="dump-1",owner_kind="CronJob"}', values: 1x25 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayJobFailed",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayJobFailed",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayJobFailed",alertstate="firing",severity="warning",namespace="shop",job_name="migrate"}'
+            value: 1
+  - name: MainstayCronJobFailed
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_object_unhealthy{kind="CronJob",namespace="shop",name="dump",reason="LastRunFailed"}', values: 1x5 stale }
+      - { series: 'mainstay_object_unhealthy{kind="Service",namespace="shop",name="idle",reason="NoEndpoints"}', values: 1x25 }
+    promql_expr_test:
+      - eval_time: 1m
+        expr: 'ALERTS{alertname="MainstayCronJobFailed",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCronJobFailed",alertstate="firing",severity="warning",namespace="shop",name="dump"}'
+            value: 1
+      - { eval_time: 6m, expr: 'ALERTS{alertname="MainstayCronJobFailed",alertstate="firing"}' }
+  - name: MainstayClaimLost
+    interval: 1m
+    input_series:
+      - { series: 'kube_persistentvolumeclaim_status_phase{namespace="shop",persistentvolumeclaim="data",phase="Lost"}', values: 0x4 1x20 }
+      - { series: 'kube_persistentvolumeclaim_status_phase{namespace="shop",persistentvolumeclaim="data",phase="Bound"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS{alertname="MainstayClaimLost",alertstate="firing"}' }
+      - eval_time: 5m
+        expr: 'ALERTS{alertname="MainstayClaimLost",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayClaimLost",alertstate="firing",severity="critical",namespace="shop",persistentvolumeclaim="data"}'
+            value: 1
+  - name: MainstayClaimPending
+    interval: 1m
+    input_series:
+      - { series: 'kube_persistentvolumeclaim_status_phase{namespace="shop",persistentvolumeclaim="data",phase="Pending"}', values: 0x4 1x20 }
+      - { series: 'kube_persistentvolumeclaim_status_phase{namespace="shop",persistentvolumeclaim="data",phase="Bound"}', values: 1x4 0x20 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayClaimPending",alertstate="firing"}' }
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstayClaimPending",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayClaimPending",alertstate="firing",severity="info",namespace="shop",persistentvolumeclaim="data"}'
+            value: 1
+  - name: MainstayRouteUnhealthy
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_object_unhealthy{kind="Ingress",namespace="shop",name="web",reason="KeyMismatch"}', values: 1x25 }
+      - { series: 'mainstay_object_unhealthy{kind="Service",namespace="shop",name="idle",reason="NoEndpoints"}', values: 1x25 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayRouteUnhealthy",alertstate="firing"}' }
+      - eval_time: 10m
+        expr: 'ALERTS{alertname="MainstayRouteUnhealthy",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayRouteUnhealthy",alertstate="firing",severity="warning",kind="Ingress",namespace="shop",name="web"}'
+            value: 1
