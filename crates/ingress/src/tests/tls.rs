@@ -111,7 +111,9 @@ async fn only_a_key_that_the_proxy_can_use_counts() {
     let mut objects = all(&[backend.at], &[]);
     let host = |name: &str| format!("{name}.example");
     let tls = cases.map(|(name, ..)| json!({ "hosts": [host(name)], "secretName": name }));
-    objects[2]["spec"]["tls"] = json!(tls);
+    let http = &objects[2]["spec"]["rules"][0]["http"];
+    let rules = cases.map(|(name, ..)| json!({ "host": host(name), "http": http }));
+    objects[2]["spec"] = json!({ "tls": tls, "rules": rules });
     for (name, options, _) in cases {
         let (certificate, key) = made_by_openssl(name, options);
         let key = if name == "mixed" { made_by_openssl(name, options).1 } else { key };
