@@ -319,6 +319,10 @@ impl Agent {
         let names = Arc::<dns::Context>::default();
         let ingress = options.ingress.map(|at| Ingress::start(at, stop.clone())).transpose()?;
         let port_states = ingress.as_ref().map(Ingress::report);
+        let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
+        let volumes = Inventory::open(options.claims(), rules.trash);
+        let upkeep = Upkeep::new(rules, dir, pods.clone());
+        let (conditions, volumes_changed) = (upkeep.conditions(), upkeep.volumes_changed());
         let vitals = Vitals {
             docker: docker.clone(),
             health,
@@ -330,12 +334,9 @@ impl Agent {
             traffic: traffic::Counter::new(docker.clone()),
             machine: Arc::new(facts.clone()),
             requests: ingress.as_ref().map(Ingress::counts),
+            supplies: upkeep.supplies(),
             claims: options.claims(),
         };
-        let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
-        let volumes = Inventory::open(options.claims(), rules.trash);
-        let upkeep = Upkeep::new(rules, dir, pods.clone());
-        let (conditions, volumes_changed) = (upkeep.conditions(), upkeep.volumes_changed());
         upkeep.start(&mut tasks, stop.clone());
         let router = serve::router(
             pods.clone(),

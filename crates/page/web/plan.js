@@ -25,6 +25,7 @@ export function plan(report) {
       h('code', { class: 'quiet' }, ` ${line.file}:${line.line}`),
       fields.length ? h('ul', fields.map(change)) : null,
     );
+  const deleted = new Set(report.deletedPods);
   const pods = (report.placed ?? []).map(({ object, node, pods: number }) => ({
     key: `${object} ${node}`,
     cells: [object, node, number],
@@ -48,7 +49,12 @@ export function plan(report) {
           rows: [...nowhere, ...pods],
         })
       : null,
-    report.restarts.length ? h('p', `Pods that it replaces: ${report.restarts.join(', ')}`) : null,
+    [
+      ['Pods that it replaces', report.restarts.filter((pod) => !deleted.has(pod))],
+      ['Pods that it deletes', [...deleted]],
+      ['Claims that are new and empty', report.emptyClaims ?? []],
+      ['Claims that stay with their data, without a StatefulSet', report.retainedClaims ?? []],
+    ].map(([what, names]) => (names.length ? h('p', `${what}: ${names.join(', ')}`) : null)),
   ];
 }
 

@@ -44,11 +44,13 @@ pub enum Defect {
     BlindAgent,
     /// An agent does not repeat its reports to the next leader.
     SilentAgent,
+    /// Only the outage of a Deployment degrades a healthy commit.
+    UnseenOutage,
 }
 
 impl Defect {
     /// All faults.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::UnsyncedLog,
         Self::LoneAck,
         Self::ForgottenRequest,
@@ -68,5 +70,6 @@ impl Defect {
         Self::SecondStatus,
         Self::BlindAgent,
         Self::SilentAgent,
+        Self::UnseenOutage,
     ];
 }

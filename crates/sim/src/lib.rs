@@ -31,6 +31,7 @@ mod mirror;
 mod names;
 mod node;
 mod observe;
+mod outages;
 mod peace;
 mod questions;
 mod random;

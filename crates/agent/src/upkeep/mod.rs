@@ -76,6 +76,7 @@ pub struct Upkeep {
     pressure: Pressure,
     swept: Option<Timestamp>,
     conditions: watch::Sender<Conditions>,
+    supplies: watch::Sender<BTreeMap<Signal, Supply>>,
 }
 
 impl Upkeep {
@@ -92,6 +93,7 @@ impl Upkeep {
             pressure: Pressure::default(),
             swept: None,
             conditions: watch::Sender::default(),
+            supplies: watch::Sender::default(),
             rules,
         }
     }
@@ -104,6 +106,11 @@ impl Upkeep {
     /// Notified after each check, which may have erased folders from the trash.
     pub fn volumes_changed(&self) -> Arc<Notify> {
         self.volumes_changed.clone()
+    }
+
+    /// The free amounts at the last check; empty before the first one.
+    pub fn supplies(&self) -> watch::Receiver<BTreeMap<Signal, Supply>> {
+        self.supplies.subscribe()
     }
 
     /// Runs the loop in a task of `tasks`.
@@ -169,6 +176,7 @@ impl Upkeep {
         if self.pods.disk_is_full(is_full).await.is_err() {
             tracing::error!(event = "the driver of pods has ended");
         }
+        self.supplies.send_replace(supplies.clone());
         (supplies, shortage)
     }
 

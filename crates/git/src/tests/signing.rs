@@ -8,7 +8,7 @@ use std::{
 
 use model::{CommitId, SignedCommit, Timestamp};
 
-use super::{WITHIN, World, git, git_with, id, message, person};
+use super::{WITHIN, World, git, git_with, id};
 use crate::{Auth, Keys, Mirror, Reference, Remote, SigningKey};
 
 /// The time at which signatures are verified.

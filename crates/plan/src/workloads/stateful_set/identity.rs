@@ -27,7 +27,7 @@ pub(super) fn ordinal_of(set: &str, pod: &str) -> Option<i32> {
 }
 
 /// The pod with this number.
-pub(super) fn pod(
+pub(crate) fn pod(
     object: &Object,
     set: &StatefulSet,
     ordinal: i32,
@@ -77,7 +77,7 @@ pub(crate) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
 }
 
 /// The claims of the pod with this number.
-pub(super) fn claims(
+pub(crate) fn claims(
     object: &Object,
     set: &StatefulSet,
     ordinal: i32,
