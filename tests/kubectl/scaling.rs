@@ -102,6 +102,23 @@ fn commits_leave_the_number_to_an_autoscaler() {
     // Other changes keep the number.
     world.pushes("web.yaml", &web.replace("web:1", "web:2"));
     runs("4", "web:2");
+
+    // Zero stops the pods and deactivates the autoscaler, until the number is raised again.
+    world.pushes("web.yaml", &web.replace("replicas: 2", "replicas: 0"));
+    runs("0", "web:1");
+    let reasons = || run("get hpa web -o jsonpath={.status.conditions[*].reason}").unwrap();
+    world.until("the autoscaler is inactive", || reasons().contains("ScalingDisabled"));
+    world.pushes("web.yaml", &web.replace("replicas: 2", "replicas: 6"));
+    runs("6", "web:1");
+    let refused = run("scale deployment web --replicas=7").unwrap_err();
+    assert!(refused.contains("change minReplicas or maxReplicas"), "{refused}");
+    run("scale deployment web --replicas=0").unwrap();
+    runs("0", "web:1");
+    run("scale deployment web --replicas=2").unwrap();
+    runs("4", "web:1");
+    run("set image deployment/web web=web:2").unwrap();
+    runs("4", "web:2");
+
     // Without an autoscaler the number in the file counts again.
     run("delete hpa web").unwrap();
     runs("2", "web:2");

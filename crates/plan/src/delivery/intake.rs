@@ -1,6 +1,6 @@
 //! Decides whether a rendered commit is admitted, and which objects it changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::{
     api::{
@@ -78,7 +78,7 @@ pub fn candidate(
     let scaled = autoscaled(view, name, manifests);
     // Without its autoscaler, a workload gets the number of pods in its file again.
     let open = view.origins_in(name).filter(|(_, origin)| origin.open).map(|(key, _)| key);
-    custom.extend(open.chain(&scaled).cloned());
+    custom.extend(open.chain(scaled.keys()).cloned());
     // Hooks run again, even when they have not changed.
     custom.extend(view.hooks().filter(|key| view.origin_in(name, key).is_some()).cloned());
     let suspects = suspects.map(|keys| keys.union(&custom).cloned().collect::<BTreeSet<_>>());
@@ -212,13 +212,13 @@ fn wanted(
     manifests: &Manifests,
     (source, commit): (&str, &CommitId),
     suspects: Option<&BTreeSet<Key>>,
-    scaled: &BTreeSet<Key>,
+    scaled: &BTreeMap<Key, bool>,
 ) -> Vec<DesiredObject> {
     let source = SmolStr::new(source);
     let desired = |found: RenderedObject| DesiredObject {
         base: None,
         origin: Origin {
-            open: found.open || scaled.contains(found.object.key()),
+            open: scaled.get(found.object.key()).copied().unwrap_or(found.open),
             source: source.clone(),
             commit: commit.clone(),
             file: found.file,
@@ -236,15 +236,19 @@ fn wanted(
     }
 }
 
-/// The workloads whose number of pods an autoscaler sets. The autoscaler is in the commit, in
-/// another source, or in no file.
-fn autoscaled(view: &View, source: &str, manifests: &Manifests) -> BTreeSet<Key> {
+/// The workloads that an autoscaler names, and whether the commit leaves their number of pods open.
+/// The autoscaler is in the commit, in another source, or in no file.
+fn autoscaled(view: &View, source: &str, manifests: &Manifests) -> BTreeMap<Key, bool> {
     let kind = GroupKind::of::<HorizontalPodAutoscaler>();
     let others = view.of_kind(&kind, None);
     let others = others.filter(|object| view.origin_in(source, object.key()).is_none());
     let own = manifests.of_kind(kind.clone());
     let own = own.filter_map(|found| autoscaler::target(&found.object));
-    others.filter_map(autoscaler::target).chain(own).collect()
+    let with_openness = |key: Key| {
+        let file = manifests.object(&key);
+        (key, file.is_none_or(|file| !autoscaler::obeys_file(view, &file.object)))
+    };
+    others.filter_map(autoscaler::target).chain(own).map(with_openness).collect()
 }
 
 /// The existing namespaces that no commit of this source created; the source does not delete them.

@@ -181,10 +181,20 @@ pub(super) fn change(
     };
     let mut now = now.ok_or(CommitFailure::Gone)?.value();
     let delta = Delta::between(before, after);
-    if let Some(origin) = view.origin(&request.key).filter(|origin| origin.open) {
-        let scaled = after["spec"]["replicas"] != before["spec"]["replicas"];
-        if scaled && after["spec"]["replicas"] == now["spec"]["replicas"] {
-            return Err(CommitFailure::Refused(vec![left_open(origin, after)]));
+    let scaler = plan::autoscaler::of_workload(view, &request.key);
+    if let Some(origin) = view.origin(&request.key).filter(|o| o.open || scaler.is_some()) {
+        let replicas = &after["spec"]["replicas"];
+        let is_in_file = *replicas == now["spec"]["replicas"];
+        let problem = match scaler {
+            _ if *replicas == before["spec"]["replicas"] => None,
+            None => is_in_file.then(|| left_open(origin, after)),
+            Some(_) if delta.fields() != ["spec.replicas"] => None,
+            Some(_) if *replicas == 0 && !is_in_file => None,
+            Some(_) if plan::autoscaler::is_stopped_by_git(view, &request.key) => None,
+            Some(scaler) => Some(autoscaled(origin, scaler, replicas)),
+        };
+        if let Some(problem) = problem {
+            return Err(CommitFailure::Refused(vec![problem]));
         }
         now["spec"]["replicas"] = before["spec"]["replicas"].clone();
     }
@@ -192,6 +202,21 @@ pub(super) fn change(
         fields if fields.is_empty() => Ok(edit::Edit::Change(delta)),
         fields => Err(CommitFailure::Conflict { fields, other: last_author(view, &request.key) }),
     }
+}
+
+/// The problem of a write that only sets a number of replicas which an autoscaler overrides.
+fn autoscaled(origin: &Origin, scaler: &Object, replicas: &Value) -> Problem {
+    let message = if *replicas == 0 && origin.open {
+        "it says `replicas: 0` already, which takes effect with the next commit: push one"
+            .to_owned()
+    } else {
+        format!(
+            "the HorizontalPodAutoscaler {} sets its number of replicas, so {replicas} would have \
+             no effect: change minReplicas or maxReplicas there, or scale to 0 to stop all pods",
+            scaler.key().name
+        )
+    };
+    Problem { file: origin.file.clone(), line: origin.line, message, ..Problem::default() }
 }
 
 /// The problem of a write that removes the number of replicas from a file that leaves it open.

@@ -8,6 +8,7 @@
 
 mod count;
 mod pace;
+mod pause;
 mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ use model::{
 use serde_json::{Value, json};
 use state::{Command, View};
 
+pub use self::pause::{is_stopped_by_git, obeys_file, of_workload};
 use self::{
     count::{Aim, Count, Sample, Tolerance},
     pace::{Bounds, Memory, Step},
