@@ -192,6 +192,7 @@ fn config(node: &Space, number: u8, path: Path, folder: &TempDir) -> Result<Conf
             isolation: None,
             tunnel: None,
             encrypted: vec![],
+            name_servers: Default::default(),
         },
         netns: node.netns(),
         network: Network { bridge: "podbr0".into(), pods, ipv6: None, node: node_ip },

@@ -169,6 +169,7 @@ impl Log {
                 now: NOW,
                 last_heard: &last_heard,
                 unheard: &unheard,
+                witnesses: &Default::default(),
                 leads_since: NOW,
                 steps: mainstay::model::ClockSteps::NONE,
                 timing: &timing,

@@ -148,6 +148,7 @@ fn facts(mode: ProxyMode) -> Result<Facts<IpAddr>> {
     Ok(Facts {
         zone: None,
         encrypted: vec![],
+        name_servers: Default::default(),
         mode,
         node: NodeName::new("n1"),
         pod_cidr: "10.244.1.0/24".parse()?,

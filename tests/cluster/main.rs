@@ -6,6 +6,7 @@
 mod backup;
 mod client;
 mod drill;
+mod fencing;
 mod gateway;
 mod ingress;
 mod input;

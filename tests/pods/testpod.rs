@@ -1,8 +1,8 @@
 //! The program in the containers of tests: `testpod serve PORT`, `testpod exit CODE`, `testpod say
 //! WORDS…`, `testpod cat FILE`, `testpod sleepy SECONDS` (serves port 80 and needs that long to
 //! end); and the commands that tests run in a container: `testpod get HOST:PORT PATH [TIMES]`,
-//! `testpod resolve NAME`, `testpod write FILE TEXT`. The tests compile it statically, so its image
-//! has no other file; it resolves names itself, because a static libc cannot.
+//! `testpod resolve NAME [RESOLVER]`, `testpod write FILE TEXT`. The tests compile it statically,
+//! so its image has no other file; it resolves names itself, because a static libc cannot.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -53,8 +53,8 @@ fn main() {
                 println!(" {}", get(to, path));
             }
         }
-        ["resolve", name] => {
-            let found = resolve(name);
+        ["resolve", name, resolver @ ..] => {
+            let found = resolve(name, resolver.first().map_or(0, |n| n.parse().unwrap()));
             found.iter().for_each(|ip| println!("{ip}"));
             std::process::exit(i32::from(found.is_empty()));
         }
@@ -77,7 +77,7 @@ fn main() {
 fn get(to: &str, path: &str) -> i32 {
     const PATIENCE: Duration = Duration::from_secs(3);
     let (host, port) = to.rsplit_once(':').unwrap();
-    let ip = host.parse::<Ipv4Addr>().ok().or_else(|| resolve(host).first().copied());
+    let ip = host.parse::<Ipv4Addr>().ok().or_else(|| resolve(host, 0).first().copied());
     let Some(ip) = ip else { return 6 };
     let address = SocketAddr::from((ip, port.parse::<u16>().unwrap()));
     let mut stream = match TcpStream::connect_timeout(&address, PATIENCE) {
@@ -103,14 +103,15 @@ fn get(to: &str, path: &str) -> i32 {
     0
 }
 
-/// Queries the first nameserver of `/etc/resolv.conf` for addresses, with the search path.
-fn resolve(name: &str) -> Vec<Ipv4Addr> {
+/// Queries a nameserver of `/etc/resolv.conf`, counted from 0, for addresses, with the search path.
+fn resolve(name: &str, resolver: usize) -> Vec<Ipv4Addr> {
     let conf = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let words = |key: &str| {
         let line = conf.lines().find_map(|l| l.strip_prefix(key).map(str::to_owned));
         line.unwrap_or_default().split_whitespace().map(str::to_owned).collect::<Vec<_>>()
     };
-    let Some(server) = words("nameserver ").first().cloned() else { return vec![] };
+    let mut servers = conf.lines().filter_map(|line| line.strip_prefix("nameserver "));
+    let Some(server) = servers.nth(resolver) else { return vec![] };
     let searched = words("search ").into_iter().map(|domain| format!("{name}.{domain}"));
     let mut names: Vec<String> = searched.collect();
     let absolute = name.trim_end_matches('.').to_owned();
@@ -118,7 +119,7 @@ fn resolve(name: &str) -> Vec<Ipv4Addr> {
         true => names = vec![absolute],
         false => names.push(absolute),
     }
-    names.iter().map(|name| ask(&server, name)).find(|f| !f.is_empty()).unwrap_or_default()
+    names.iter().map(|name| ask(server, name)).find(|f| !f.is_empty()).unwrap_or_default()
 }
 
 fn ask(server: &str, name: &str) -> Vec<Ipv4Addr> {

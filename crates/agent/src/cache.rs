@@ -9,7 +9,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::Secret;
-use model::{Object, Revision, Timestamp, session::Welcome};
+use model::{Object, Revision, session::Welcome};
 use node::DesiredState;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use trust::write_private;
@@ -21,9 +21,6 @@ pub struct Cache {
     path: PathBuf,
     /// The Secrets, on a tmpfs.
     secrets: PathBuf,
-    /// The time at which a server last received a message from this node. The file is on a tmpfs,
-    /// because it is written every few seconds and has no meaning after a reboot.
-    heard: PathBuf,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -46,22 +43,7 @@ pub struct StoredState {
 impl Cache {
     /// The cache in an agent's folder and in a folder that a reboot clears.
     pub fn new(dir: &Path, memory: &Path) -> Self {
-        Self {
-            path: dir.join("desired.json"),
-            secrets: memory.join("secrets.json"),
-            heard: memory.join("heard.json"),
-        }
-    }
-
-    /// The time at which a server last received a message from this node; `None` when it is
-    /// unknown.
-    pub fn heard(&self) -> io::Result<Option<Timestamp>> {
-        read(&self.heard)
-    }
-
-    /// Records the time at which a server received a message from this node.
-    pub fn note_heard(&self, at: Timestamp) -> io::Result<()> {
-        write_private(&self.heard, &serde_json::to_vec(&at)?)
+        Self { path: dir.join("desired.json"), secrets: memory.join("secrets.json") }
     }
 
     /// Reads the stored state; `None` when there is no file. When the file cannot be read, the
@@ -96,7 +78,7 @@ fn is_secret(object: &Object) -> bool {
 }
 
 /// Reads a JSON file; `None` when it does not exist.
-fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match std::fs::read(path) {
         Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -78,7 +78,7 @@ impl<R: Runtime> PodsHandle<R> {
         self.send(Request::Event(Box::new(Event::Desired(objects)))).await
     }
 
-    /// Tells the loop that a server has received the heartbeat that this node sent at this time.
+    /// Tells the loop that the node's lease was renewed at this time.
     pub async fn heard(&self, at: Timestamp) -> Result<(), DriverEnd> {
         self.send(Request::Event(Box::new(Event::Heard(at)))).await
     }

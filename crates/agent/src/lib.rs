@@ -23,6 +23,7 @@ pub mod driver;
 pub mod encryption;
 pub mod facts;
 mod failpoint;
+mod fencing;
 mod grpc;
 pub mod image;
 pub mod iptables;
@@ -104,6 +105,7 @@ use self::{
     disk::Disk,
     docker::Machine,
     driver::{Observation, PodsHandle},
+    fencing::Fencing,
     network::Network,
     proxy::Proxy,
     reach::Reach,
@@ -300,7 +302,7 @@ impl Agent {
 
         let (servers, known_servers) = watch::channel(options.servers.clone());
         let machine = wait_for_docker(&options, &stop).await?;
-        let api_servers = Servers::new(ask_tls, known_servers.clone());
+        let api_servers = Servers::new(ask_tls.clone(), known_servers.clone());
         let readers = Readers::new(api_servers.clone(), options.node.clone());
         let machine = machine.asking(api_servers);
         let (docker, calls, probes) = (machine.docker(), machine.calls(), machine.probes());
@@ -331,6 +333,11 @@ impl Agent {
         let upkeep = Upkeep::new(rules, dir, pods.clone());
         let conditions = upkeep.conditions();
         upkeep.start(&mut tasks, stop.clone());
+        let fencing = Fencing::open(&options, pods.clone()).await;
+        let (known_tell, known) = watch::channel(DesiredState::default());
+        let polls = fencing.clone().poll_witnesses(known, ask_tls);
+        let until_stop = stop.clone().run_until_cancelled_owned(polls);
+        tasks.spawn(async move { until_stop.await.unwrap_or_default() });
         let router = serve::router(
             pods.clone(),
             &vitals,
@@ -338,6 +345,7 @@ impl Agent {
             pages(&vitals),
             archive::router(options.claims()),
         );
+        let router = router.merge(fencing.router());
         tasks.spawn(serve::run(listener, serve_tls, router, stop.clone()));
         let own_pods = pods.clone();
         let (leaving, is_leaving) = watch::channel(false);
@@ -348,6 +356,8 @@ impl Agent {
             saver: saver::Saver::new(cache.clone()),
             cache,
             known: DesiredState::default(),
+            known_tell,
+            fencing,
             facts,
             docker,
             loads,
@@ -465,7 +475,8 @@ impl Agent {
         tokio::time::sleep(LAST_REPORTS).await;
     }
 
-    /// Stops the agent's loops; everything on the node stays as it is.
+    /// Stops the agent's loops. Another node answers the names of pods from then on; everything
+    /// else on the node stays as it is.
     pub async fn stop(mut self) {
         self.stop.cancel();
         while self.tasks.join_next().await.is_some() {}
@@ -532,6 +543,9 @@ struct Main {
     cache: Cache,
     saver: saver::Saver,
     known: DesiredState,
+    /// The desired state for the polls of witnesses.
+    known_tell: watch::Sender<DesiredState>,
+    fencing: Fencing,
     pods: PodsHandle<Machine>,
     /// The proxy for Services; runs once the node's pod range is known.
     proxy: Option<Proxy>,
@@ -679,6 +693,9 @@ impl Main {
         }
         self.saver.save(&self.known).await;
         self.saver.written().await;
+        if let Some(proxy) = &self.proxy {
+            proxy.hand_over_names().await;
+        }
         if let Some(ingress) = self.ingress.take() {
             ingress.stopped().await;
         }
@@ -687,15 +704,6 @@ impl Main {
 
     /// Continues with the stored desired state, so that pods and Services work without any server.
     async fn load(&mut self) {
-        match self.cache.heard() {
-            Ok(Some(at)) => {
-                if self.pods.heard(at).await.is_err() {
-                    tracing::error!(event = "the driver of pods has ended");
-                }
-            }
-            Ok(None) => {}
-            Err(error) => tracing::warn!(event = "not known when a server answered", %error),
-        }
         match self.cache.load() {
             Ok(Some(found)) => {
                 self.known = found.known;
@@ -738,6 +746,7 @@ impl Main {
                     if !welcome.roots.is_empty() {
                         self.roots.send_replace(welcome.roots.clone());
                     }
+                    self.fencing.greet(&welcome.cluster);
                     if self.known.greet(welcome) {
                         self.saver.changed();
                     }
@@ -760,7 +769,11 @@ impl Main {
                         Err(error) => tracing::error!(event = "older generation refused", %error),
                     }
                 }
-                ToAgent::Heard(at) => self.note_heard(at).await,
+                ToAgent::Heard(at) => self.fencing.hear(at, None).await,
+                ToAgent::Lease(lease) => {
+                    let ack = self.fencing.accept(lease).await;
+                    self.report(ToServer::LeaseAck(ack), reports);
+                }
                 ToAgent::Goodbye(_) => {}
             },
         }
@@ -774,19 +787,9 @@ impl Main {
         }
     }
 
-    /// Stores the time until which a server has heard this node. Pods that must not run twice may
-    /// run only for a limited time after it, also when the agent was restarted.
-    async fn note_heard(&mut self, at: Timestamp) {
-        if let Err(error) = self.cache.note_heard(at) {
-            tracing::warn!(event = "cannot note that a server answers", %error);
-        }
-        if self.pods.heard(at).await.is_err() {
-            tracing::error!(event = "the driver of pods has ended");
-        }
-    }
-
     /// Passes the desired state on to the pods and the network.
     async fn act(&mut self) {
+        self.known_tell.send_replace(self.known.clone());
         self.find_range().await;
         let objects = self.known.with_static_pods(&self.static_pods);
         let uids: BTreeSet<&str> = objects.of_kind::<Pod>(None).map(Object::uid).collect();
@@ -828,6 +831,7 @@ impl Main {
             objects: self.known.objects.clone(),
             host_ports: self.pod_rules.0.clone(),
             isolation: self.pod_rules.1.clone(),
+            is_stopping: false,
         });
     }
 
@@ -943,6 +947,7 @@ impl Main {
                 isolation: None,
                 tunnel: None,
                 encrypted: Vec::new(),
+                name_servers: Default::default(),
             },
             netns: Netns::own(),
             network,
@@ -1218,6 +1223,7 @@ impl Main {
                 .map(|(range, _)| range)
                 .or(self.range.map(|(range, ..)| range.to_string()))
                 .unwrap_or_default(),
+            reads_leases: true,
             labels,
             status: self.status(),
         }

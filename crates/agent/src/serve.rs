@@ -1,5 +1,5 @@
-//! The agent's own TLS port: logs, streams and usage for servers, and metrics for permitted
-//! readers.
+//! The agent's own TLS port: logs, streams and usage for servers, metrics for permitted readers,
+//! and the answers of a witness for other nodes.
 
 use std::{sync::Arc, time::Duration};
 

@@ -5,9 +5,11 @@ use std::{sync::Arc, time::Duration};
 use imbl::OrdMap;
 use model::{
     NodeName, Revision,
-    session::{Survivor, ToServer},
+    session::{Hello, Survivor, ToServer},
 };
 use plan::survivors::{SettledView, Survivors};
+
+use super::contacts::Contacts;
 
 /// The reports of agents that are not in the log. Agents repeat them to a new leader.
 ///
@@ -19,6 +21,7 @@ pub struct Agents {
     /// The revision that the proxy of each node with a session has programmed; 0 until its first
     /// report.
     programmed: OrdMap<NodeName, Revision>,
+    contacts: Contacts,
     survivors: Arc<Survivors>,
     /// The last View for which the controllers had no more work for the survivors.
     settled: Arc<SettledView>,
@@ -32,6 +35,11 @@ impl Agents {
         self.leave(node);
     }
 
+    /// Notes which messages the agent of a new session reads.
+    pub fn greet(&mut self, hello: &Hello) {
+        self.contacts.begin(&hello.node, hello.reads_leases);
+    }
+
     /// Notes that the node's last session has ended.
     pub fn end(&mut self, node: &NodeName) {
         self.programmed.remove(node);
@@ -42,13 +50,15 @@ impl Agents {
     pub fn hear(&mut self, node: &NodeName, message: &ToServer, uptime: Duration) -> bool {
         self.heard.insert(node.clone(), uptime);
         match message {
+            ToServer::Heartbeat(_) => self.contacts.note_heartbeat(node, uptime),
+            ToServer::LeaseAck(ack) => self.contacts.note_ack(node, *ack, uptime),
             ToServer::Programmed(revision) => {
                 self.programmed.insert(node.clone(), *revision);
             }
             ToServer::Survivors(pods) => self.bring(node, pods.clone()),
-            _ => return false,
+            _ => {}
         }
-        true
+        matches!(message, ToServer::Programmed(_) | ToServer::Survivors(_))
     }
 
     /// Stores the survivors that a node's agent reports.
@@ -84,6 +94,11 @@ impl Agents {
     /// Notes that the controllers have no more work for the survivors.
     pub(crate) fn settle(&mut self, settled: SettledView) {
         self.settled = Arc::new(settled);
+    }
+
+    /// The leases of the nodes and their acknowledgements.
+    pub(crate) fn contacts(&self) -> &Contacts {
+        &self.contacts
     }
 
     /// The uptime when each node's agent was last heard.

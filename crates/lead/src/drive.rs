@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use model::{ClockWatch, Clocks, GroupKind, NodeName, Timestamp};
 use plan::{
     Agenda, ENTRY_COMMANDS_MAX, Inputs, Pool, Proposal, Timing,
+    cluster::roster::Witnesses,
     survivors::{SettledView, Survivors},
 };
 use state::{Command, Outcome, Refusal, View};
@@ -35,6 +36,8 @@ pub struct ServerFacts {
     pub addresses: Vec<SocketAddr>,
     /// The time at which each machine with a server and no agent was last heard.
     pub last_heard: BTreeMap<NodeName, Timestamp>,
+    /// Whether every server obeys the rosters of witnesses ([`state::ROSTERS_SINCE`]).
+    pub obey_rosters: bool,
 }
 
 /// Decides when the controllers plan, and which objects: after changes, at certain times, and all
@@ -98,6 +101,8 @@ impl Driver {
         self.addresses = servers.addresses;
         self.survivors.clone_from(agents.survivors());
         let (last_heard, unheard) = self.last_heard(view, agents, servers.last_heard, clocks);
+        let witnesses =
+            Witnesses { contacts: agents.contacts().at(clocks), may_publish: servers.obey_rosters };
         let DriverConfig { timing, pool, root_ca } = &*self.config;
         let inputs = Inputs {
             now: clocks.now,
@@ -105,6 +110,7 @@ impl Driver {
             steps: self.clock.steps(),
             last_heard: &last_heard,
             unheard: &unheard,
+            witnesses: &witnesses,
             timing,
             root_ca,
             servers: &self.addresses,

@@ -8,6 +8,7 @@
 
 mod admit;
 mod agents;
+mod contacts;
 mod drive;
 mod earlier;
 mod follow;
@@ -25,6 +26,7 @@ mod write;
 
 pub use admit::{Admission, AdmissionWork, Verdict, problems_of};
 pub use agents::Agents;
+pub use contacts::may_give_leases;
 pub use drive::{Driver, DriverConfig, PlanRefusal, ServerFacts, entries};
 pub use earlier::{recall, resumed};
 pub use follow::{FollowWork, Follower, Tip, poll_after, tip};

@@ -143,14 +143,14 @@ pub enum Reply {
     End(&'static str),
 }
 
-/// What follows from a message that comes after the hello.
-pub fn reply(view: &View, node: &NodeName, message: ToServer) -> Reply {
+/// What follows from a message that comes after the hello. [`Agents::hear`] comes first.
+pub fn reply(view: &View, agents: &Agents, node: &NodeName, message: ToServer) -> Reply {
     if agent_reports::must_greet(view, node, &message) {
         return Reply::End("deleted or taken for lost: should say hello again");
     }
     match message {
         ToServer::Hello(_) => Reply::End("a second hello"),
-        ToServer::Heartbeat(at) => Reply::Send(ToAgent::Heard(at)),
+        ToServer::Heartbeat(at) => Reply::Send(agents.contacts().answer(view, node, at)),
         message => {
             agent_reports::command(view, node, message).map_or(Reply::Nothing, Reply::Propose)
         }

@@ -50,6 +50,9 @@
 //! | observed | the state of pods and of a node that an agent reports |
 //! | survivor | a pod of an earlier cluster that its node still runs; [`session::Survivor`] |
 //! | awaited | of a node: the earlier cluster had this node, and it has not joined the new cluster yet |
+//! | lease | of a node: the time for which it may run pods of StatefulSets; [`fencing::Lease`] |
+//! | witness | a node that confirms to another that it has no leader either |
+//! | roster | the nodes of which a majority can renew each other's leases; [`fencing::Roster`] |
 //! | token | the secret with which a machine joins a cluster, or with which a pod uses the API |
 //! | recipient | the public key for which a value is sealed |
 //! | sealed | encrypted, so that only its recipients can read it; [`Seal`] |
@@ -58,6 +61,7 @@ mod cidr;
 mod clock;
 mod commit_failure;
 mod decoding;
+pub mod fencing;
 mod hash;
 mod ids;
 mod key;

@@ -9,7 +9,10 @@
 use k8s_openapi::api::core::v1::{NodeStatus, PodStatus};
 use serde::{Deserialize, Serialize};
 
-use super::{Key, NodeName, Object, Revision, Timestamp};
+use super::{
+    Key, NodeName, Object, Revision, Timestamp,
+    fencing::{Lease, LeaseAck},
+};
 
 /// Most bytes of one frame. A larger [`ToAgent::Desired`] is sent in parts. 16 MiB is several times
 /// the size of the largest object (1.5 MiB), and limits the memory that a hostile peer can use.
@@ -26,17 +29,11 @@ pub enum ToAgent {
     /// The server has received the agent's heartbeat with this time of the agent's clock (the
     /// answer to [`ToServer::Heartbeat`]).
     Heard(Timestamp),
+    /// The answer to a heartbeat for an agent that reads it ([`Hello::reads_leases`]).
+    Lease(Lease),
     /// The server stops or does not lead; the agent should connect to another server.
     Goodbye(String),
 }
-
-/// Seconds after which an agent without a connection to a server stops the pods of StatefulSets,
-/// since there may be only one of each. Shorter than the silence after which the leader gives up
-/// the pods of a node, and longer than the election of a leader or the restart of a server.
-pub const FENCE_SECONDS: i64 = 120;
-
-/// Most seconds that such a pod gets to stop then, even if its grace period is longer.
-pub const FENCE_STOP_SECONDS: i64 = 30;
 
 /// The values that all nodes of a cluster share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +90,8 @@ pub enum ToServer {
     Hello(Hello),
     /// The time of the agent's clock; sent every few seconds to show that the agent is running.
     Heartbeat(Timestamp),
+    /// The answer to [`ToAgent::Lease`].
+    LeaseAck(LeaseAck),
     /// The changes of pods since the last report.
     Pods(Vec<ObservedPod>),
     /// The node's status changed (capacity, addresses, conditions, images).
@@ -136,6 +135,9 @@ pub struct Hello {
     /// yet.
     #[serde(default)]
     pub pod_range: String,
+    /// Whether the agent reads [`ToAgent::Lease`].
+    #[serde(default)]
+    pub reads_leases: bool,
     /// Labels that the agent sets on its node (`kubernetes.io/arch`, `kubernetes.io/hostname`, …).
     pub labels: super::Labels,
     /// The status of the node when the agent started.

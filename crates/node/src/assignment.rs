@@ -9,7 +9,7 @@ use k8s_openapi::{
         core::v1::{self as core, Pod, PodSpec},
     },
 };
-use model::{Key, Object, Objects, Timestamp, session::FENCE_STOP_SECONDS};
+use model::{Key, Object, Objects, Timestamp, fencing::FENCE_STOP_SECONDS};
 use sha2::{Digest, Sha256};
 
 use super::{
@@ -48,7 +48,7 @@ pub struct Assignment {
     /// Whether the pod should run.
     pub wanted: Goal,
     /// Whether the cluster may have only one copy of the pod, which could also start on another
-    /// node. Such a pod stops when no server hears its node.
+    /// node. Such a pod stops when the lease of its node ends.
     pub is_single: bool,
     /// The time that the containers have to stop.
     pub grace: Duration,
@@ -326,7 +326,7 @@ impl Assignment {
         Self { wanted, ..self }
     }
 
-    /// The assignment while no server hears the node, for a pod that may exist only once: the pod
+    /// The assignment while the node has no lease, for a pod that may exist only once: the pod
     /// must have stopped soon after `until`.
     #[must_use]
     pub fn fenced(self, until: Timestamp) -> Self {

@@ -44,6 +44,10 @@ pub const DNS_PORT: u16 = 53;
 /// pods' gateway to it, so that a name server of the machine's owner can have port 53.
 pub const LISTEN_PORT: u16 = 9353;
 
+/// The address of every pod's second resolver. The rules of the node lead it to the name server of
+/// another node. It is link-local, so it belongs to no range of the cluster or of its network.
+pub const SECOND_RESOLVER: Ipv4Addr = Ipv4Addr::new(169, 254, 53, 53);
+
 /// The type of a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {

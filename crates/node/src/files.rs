@@ -4,7 +4,7 @@ use std::{fmt::Write, net::IpAddr};
 
 use k8s_openapi::api::core::v1::PodSpec;
 
-use super::ipam::Addresses;
+use super::{dns::SECOND_RESOLVER, ipam::Addresses};
 
 /// The settings for name resolution in pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,11 @@ pub fn resolv_conf(spec: &PodSpec, namespace: &str, dns: &PodDns) -> String {
             let mut search =
                 vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
             search.extend(read(&dns.host).1.into_iter().filter(|domain| domain != "."));
-            (vec![server.to_string()], search, vec!["ndots:5".to_owned()])
+            // The second resolver does not displace one that the pod names itself.
+            let own = spec.dns_config.as_ref().and_then(|config| config.nameservers.as_ref());
+            let has_room = own.map_or(0, Vec::len) + 2 <= NAMESERVERS_MAX;
+            let servers = [server].into_iter().chain(has_room.then_some(SECOND_RESOLVER.into()));
+            (servers.map(|ip| ip.to_string()).collect(), search, vec!["ndots:5".to_owned()])
         }
         (_, "None") => (vec![], vec![], vec![]),
         _ => read(&dns.host),
@@ -171,6 +175,7 @@ mod tests {
             expect![[r#"
                 search shop.svc.cluster.local svc.cluster.local cluster.local home
                 nameserver 10.96.0.10
+                nameserver 169.254.53.53
                 options ndots:5
                 --
                 # Kubernetes-managed hosts file.
@@ -191,6 +196,7 @@ mod tests {
             expect![[r#"
                 search shop.svc.cluster.local svc.cluster.local cluster.local home x
                 nameserver 10.96.0.10
+                nameserver 169.254.53.53
                 nameserver 1.1.1.1
                 options ndots:2 edns0
                 --
@@ -202,6 +208,14 @@ mod tests {
                 1.2.3.4	a	b
             "#]],
         );
+    }
+
+    #[test]
+    fn the_second_resolver_gives_way_to_those_of_the_pod() {
+        let spec = json!({"containers": [], "dnsConfig": {"nameservers": ["1.1.1.1", "8.8.8.8"]}});
+        let dns = PodDns { nameserver: "10.96.0.10".parse().ok(), ..PodDns::default() };
+        let text = resolv_conf(&serde_json::from_value(spec).unwrap(), "shop", &dns);
+        assert_eq!(read(&text).0, ["10.96.0.10", "1.1.1.1", "8.8.8.8"]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ pub mod encryption;
 pub mod env;
 pub mod eviction;
 mod facts;
+pub mod fencing;
 pub mod files;
 pub mod image_sweep;
 pub mod ingress;

@@ -31,7 +31,7 @@ pub use self::{
     find::{Location, Missing, PodTarget},
     words::{Effect, Event, Settings},
 };
-use model::{Key, Objects, Timestamp, session::FENCE_SECONDS};
+use model::{Key, Objects, Timestamp, fencing::FENCE_SECONDS};
 
 use self::{record::Pod, words::is_start};
 use super::machine::{Error, FoundImage, MachinePod};
@@ -102,7 +102,7 @@ pub struct Pods {
     sequence: u64,
     relist_at: Option<Timestamp>,
     disk_is_full: bool,
-    /// The last time at which a server heard this node; `None` if it is not known.
+    /// The start of the node's lease ([`fencing`](crate::fencing)); `None` if it has none.
     heard: Option<Timestamp>,
 }
 
@@ -215,8 +215,8 @@ impl Pods {
         out
     }
 
-    /// The time since which pods that may exist only once have to stop; `None` while a server hears
-    /// this node.
+    /// The time since which pods that may exist only once have to stop; `None` during the node's
+    /// lease.
     fn fence(&self, now: Timestamp) -> Option<Timestamp> {
         let until = self.fence_at();
         (until <= now).then_some(until)

@@ -24,7 +24,7 @@ use std::{
 use model::{ClockSteps, Key, NodeName, Timestamp};
 use state::{Change, Command, View};
 
-use self::survivors::Survivors;
+use self::{cluster::roster::Witnesses, survivors::Survivors};
 
 mod agenda;
 mod batch;
@@ -58,6 +58,8 @@ pub struct Inputs<'a> {
     /// The nodes that this leader has not heard yet. One that was silent under the leader before is
     /// not taken for alive until it speaks.
     pub unheard: &'a BTreeSet<NodeName>,
+    /// The leader's contacts with nodes, which show that these confirm no other node's lease.
+    pub witnesses: &'a Witnesses,
     /// The times that an administrator may change.
     pub timing: &'a Timing,
     /// The PEM certificates with which pods verify the cluster's API; empty when none exist.
@@ -182,6 +184,7 @@ pub const CONTROLLERS: &[Controller] = &[
     delivery::units::CONTROLLER,
     cluster::node::CONTROLLER,
     cluster::lease::CONTROLLER,
+    cluster::roster::CONTROLLER,
     cluster::eviction::CONTROLLER,
     workloads::deployment::CONTROLLER,
     workloads::replica_set::CONTROLLER,

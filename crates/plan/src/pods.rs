@@ -6,7 +6,7 @@ use k8s_openapi::api::{
 };
 use model::{
     GroupKind, Object, Timestamp,
-    session::{FENCE_SECONDS, FENCE_STOP_SECONDS},
+    fencing::{FENCE_SECONDS, FENCE_STOP_SECONDS},
 };
 
 /// Seconds from the refusal of a pod by its node to its replacement. A workload whose template
@@ -14,8 +14,9 @@ use model::{
 const REPLACED_AFTER_SECONDS: i64 = 10;
 
 /// Seconds of a node's silence after which its agent has surely stopped the pods that may exist
-/// only once. The last 30 are for runtimes that need a second request, and for clocks that run at
-/// different speeds.
+/// only once, unless witnesses have renewed its lease. The last 30 are for the last leases of a
+/// deposed leader, for runtimes that need a second request, and for clocks that run at different
+/// speeds.
 pub(crate) const FENCED_SECONDS: i64 = FENCE_SECONDS + FENCE_STOP_SECONDS + 30;
 
 /// Whether the cluster may have only one copy of a pod.

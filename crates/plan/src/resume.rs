@@ -16,7 +16,7 @@ use state::{Command, View};
 
 use super::{
     batch::Batch,
-    cluster::token,
+    cluster::{roster, token},
     pods,
     survivors::{self, Patience},
 };
@@ -50,7 +50,13 @@ pub fn prepare(view: &View, patience: Patience) -> Vec<Command> {
         batch.delete(object);
         batch
     });
-    nodes.chain(sources).chain(tokens).flat_map(Batch::into_commands).collect()
+    let names = view.agent_nodes().map(|(object, _)| NodeName::new(&object.key().name));
+    let previous = roster::inherit(view, names.collect());
+    let previous = (!previous.is_empty()).then_some(Command::Write(previous));
+    let mut rosters = Batch::default();
+    roster::forget(view, &mut rosters);
+    let batches = nodes.chain(sources).chain(tokens).chain([rosters]);
+    batches.flat_map(Batch::into_commands).chain(previous).collect()
 }
 
 fn is_ready(node: &Node) -> bool {

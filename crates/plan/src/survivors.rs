@@ -11,7 +11,8 @@
 //! While the cluster awaits nodes that the status branch names, it binds no pod to a node:
 //! otherwise a survivor on an awaited node would run a second time. Nodes that were already lost in
 //! the previous cluster are not awaited. They may still run its pods, so those that may exist only
-//! once wait until the agents of such nodes have stopped them.
+//! once wait until the agents of such nodes have stopped them. While the missing nodes are a
+//! majority of the previous cluster, they keep these pods running, and the wait has no end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +34,7 @@ use state::{Command, Keep, MAIN_SOURCE, View};
 use super::{
     Inputs,
     batch::{Batch, PREFIX_MAX},
+    cluster::roster,
     pods,
 };
 
@@ -40,8 +42,8 @@ use super::{
 /// awaited (RFC 3339).
 const AWAITED: &str = "node.mainstay.io/awaited-until";
 
-/// The annotation of a node of the previous cluster: the time from which its agent has surely
-/// stopped the pods that may exist only once (RFC 3339).
+/// The annotation of a node of the previous cluster: the time from which its agent has stopped
+/// the pods that may exist only once, unless witnesses have renewed its lease (RFC 3339).
 const FENCED: &str = "node.mainstay.io/fenced-from";
 
 /// The annotation of a node that is back with such a pod, which was not kept: the time until which
@@ -308,8 +310,27 @@ pub(super) fn waits_until(node: &Object) -> Option<Timestamp> {
     [AWAITED, FENCED, STOPS].into_iter().filter_map(|mark| time_in(node, mark)).max()
 }
 
+/// Whether a node of the previous cluster has not come back.
+pub(super) fn is_missing(node: &Object) -> bool {
+    node.annotation(FENCED).is_some()
+}
+
+/// As [`waits_until`], on the leader's clock and with the witnesses of the node. For a wait without
+/// a known end, it is the time to ask again.
+pub(super) fn end_of_wait(view: &View, node: &Object, inputs: &Inputs<'_>) -> Option<Timestamp> {
+    let until = corrected(waits_until(node)?, inputs);
+    Some(if until > inputs.now { until } else { until.max(outvoted_at(view, node, inputs)) })
+}
+
+/// The time from which witnesses cannot have renewed a missing node's lease, or else the time to
+/// ask again.
+fn outvoted_at(view: &View, node: &Object, inputs: &Inputs<'_>) -> Timestamp {
+    roster::outvoted_in_previous_at(view, node, inputs)
+        .unwrap_or(inputs.now.plus_seconds(roster::RECHECK_SECONDS))
+}
+
 /// The end of a wait of [`Patience`] on the leader's clock, which somebody may have set since.
-pub(super) fn corrected(until: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
+fn corrected(until: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
     let longest = pods::FENCED_SECONDS.max(inputs.timing.node_return_seconds);
     inputs.after_leader(until.plus_seconds(-longest), longest)
 }
@@ -366,7 +387,8 @@ impl Waits {
             let ends = marked(view, annotation).map(|(node, at)| (node, corrected(at, inputs)));
             wait_for(ends, inputs.now)
         };
-        Self { every: wait(AWAITED), single: wait(FENCED).or_else(|| wait(STOPS)) }
+        let single = wait(FENCED).or_else(|| wait_for_witnesses(view, inputs));
+        Self { every: wait(AWAITED), single: single.or_else(|| wait(STOPS)) }
     }
 
     /// The reason why this pod may not be bound to a node yet.
@@ -386,14 +408,31 @@ fn wait_for<'a>(
     now: Timestamp,
 ) -> Option<Wait> {
     let awaited: Vec<(&Object, Timestamp)> = ends.filter(|(_, until)| *until > now).collect();
-    let until = awaited.iter().map(|(_, until)| *until).max()?;
+    let (until, names) = (awaited.iter().map(|(_, until)| *until).max()?, names(&awaited));
+    let why = format!("waits for what still runs on {names} of the cluster before, until {until}");
+    Some(Wait { until, why })
+}
+
+/// The wait for missing nodes that may renew each other's leases.
+fn wait_for_witnesses(view: &View, inputs: &Inputs<'_>) -> Option<Wait> {
+    let ends = marked(view, FENCED).map(|(node, _)| (node, outvoted_at(view, node, inputs)));
+    let missing: Vec<(&Object, Timestamp)> = ends.filter(|(_, at)| *at > inputs.now).collect();
+    let until = missing.iter().map(|(_, at)| *at).min()?;
+    let why = format!(
+        "may still run on {} of the previous cluster: join these nodes to this cluster, or run \
+         `kubectl delete node` for each whose machine is off",
+        names(&missing)
+    );
+    Some(Wait { until, why })
+}
+
+fn names(awaited: &[(&Object, Timestamp)]) -> String {
     let named = awaited.iter().take(NAMED_MAX).map(|(node, _)| node.key().name.as_str());
     let mut names = named.collect::<Vec<_>>().join(", ");
     if awaited.len() > NAMED_MAX {
         names += &format!(" and {} more", awaited.len() - NAMED_MAX);
     }
-    let why = format!("waits for what still runs on {names} of the cluster before, until {until}");
-    Some(Wait { until, why })
+    names
 }
 
 // --- sessions ---

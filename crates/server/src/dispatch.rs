@@ -210,6 +210,7 @@ impl Dispatch {
         let peer = check_identity(&hello, peer)?;
         let node = hello.node.clone();
         let registration = self.register(&node);
+        self.agents.send_modify(|agents| agents.greet(&hello));
         self.roots.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone(), roots);
         tracing::info!(event = "session", %node, version = hello.version);
         let session = self.greet(hello, &peer).await?;
@@ -379,6 +380,13 @@ impl Dispatch {
         lost.iter().for_each(|why| tracing::info!(event = "survivor", %node, why));
     }
 
+    /// Whether a majority of the servers has recently accepted this one as the leader.
+    fn may_give_leases(&self) -> bool {
+        let voters = self.store.members().into_iter().filter(|member| member.voter);
+        let voters: Vec<u64> = voters.map(|member| member.id).collect();
+        lead::may_give_leases(&voters, self.store.id(), &self.store.node().answered())
+    }
+
     async fn hear(
         &self,
         node: &NodeName,
@@ -394,8 +402,11 @@ impl Dispatch {
         }
         let uptime = clock::both().uptime;
         self.agents.send_if_modified(|agents| agents.hear(node, &message, uptime));
-        match lead::reply(&self.store.view(), node, message) {
+        let reply = lead::reply(&self.store.view(), &self.agents.borrow(), node, message);
+        match reply {
             Reply::Nothing => {}
+            // Without answers, the agent soon looks for another leader.
+            Reply::Send(_) if !self.may_give_leases() => {}
             Reply::Send(answer) => {
                 let sent = answers.send(answer).await;
                 sent.map_err(|_| std::io::Error::from(std::io::ErrorKind::BrokenPipe))?;

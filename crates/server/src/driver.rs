@@ -150,6 +150,7 @@ fn servers(store: &Store, own: SocketAddr, view: &View, leading: Duration) -> Se
     ServerFacts {
         addresses: answering(all, id, &store.node().answered(), leading),
         last_heard: server_node::heard(view, id, &silence, clock::now()),
+        obey_rosters: store.node().format() >= state::ROSTERS_SINCE,
     }
 }
 

@@ -56,13 +56,15 @@ impl World {
             return;
         }
         let leading = self.leading.as_mut().filter(|_| !cut);
-        let (Some(view), Some(hello), Some(leading)) = (view, hello, leading) else {
+        let (Some(view), Some(mut hello), Some(leading)) = (view, hello, leading) else {
             let pause = node.close();
             self.schedule(self.now + pause, Happening::Dial { node: name.clone(), epoch });
             return;
         };
         agent.session = Some(id);
+        hello.reads_leases &= !self.has_old_servers;
         leading.agents.begin(name, uptime);
+        leading.agents.greet(&hello);
         let session = Session::new(&hello, &view, self.config.timing.node_return_seconds);
         leading.sessions.insert(name.clone(), (id, session));
         if self.propose(lead::greeting(&view, hello)).is_err() {
@@ -146,11 +148,13 @@ impl World {
             return self.end_session(name, session);
         }
         let Some((leading, view)) = self.leads() else { return };
-        if leading.agents.hear(name, &message, uptime) {
+        let is_awaited = leading.agents.hear(name, &message, uptime);
+        let reply = lead::reply(&view, &leading.agents, name, message);
+        if is_awaited {
             self.tell_by(now);
             self.drive_for_agents();
         }
-        match lead::reply(&view, name, message) {
+        match reply {
             Reply::Nothing => {}
             Reply::Send(answer) => self.send_to_agent(name, session, answer),
             Reply::Propose(command) => {
@@ -186,7 +190,7 @@ impl World {
     }
 
     /// The wall clock of a node.
-    fn clock_of(&self, name: &NodeName) -> Timestamp {
+    pub(super) fn clock_of(&self, name: &NodeName) -> Timestamp {
         Timestamp(self.now.0 + self.nodes.get(name).map_or(0, |node| node.clock_ahead_ms))
     }
 
@@ -224,7 +228,7 @@ impl World {
         self.kill_agent(name);
         if let Some(node) = self.nodes.get_mut(name) {
             node.machine.power_off(now);
-            node.heard = None;
+            node.record.renewal = None;
         }
     }
 
@@ -261,7 +265,7 @@ impl World {
 
     /// Drops all packets of a node from now on; the agent and the leader notice it by the silence.
     pub(super) fn cut(&mut self, name: &NodeName) {
-        self.nodes.entry(name.clone()).and_modify(|node| node.cut = true);
+        self.nodes.entry(name.clone()).and_modify(|node| (node.cut, node.island) = (true, None));
         self.expect_silence(name);
     }
 
@@ -283,6 +287,7 @@ impl World {
     pub(super) fn heal(&mut self, name: &NodeName) {
         let Some(node) = self.nodes.get_mut(name) else { return };
         (node.cut, node.deaf, node.delay) = (false, false, Duration::ZERO);
+        node.island = None;
         node.cut_from.clear();
         if let Some(session) = node.agent.as_ref().and_then(|a| a.session) {
             self.agent_closes(name, session);
@@ -290,7 +295,7 @@ impl World {
     }
 
     /// Carries out the effects of an agent.
-    fn carry(&mut self, name: &NodeName, wants: Wants) {
+    pub(super) fn carry(&mut self, name: &NodeName, wants: Wants) {
         let Some(node) = self.nodes.get(name) else { return };
         let Some(agent) = &node.agent else { return };
         let (epoch, boot, hangs) = (agent.epoch, node.machine.boot, node.machine.hangs);
@@ -364,6 +369,7 @@ impl World {
         }
         agent.tick_at = None;
         let wants = node.apply(Event::Tick, clock);
+        self.poll_witnesses(name);
         self.carry(name, wants);
     }
 

@@ -24,6 +24,8 @@ pub enum Defect {
     EarlyExport,
     /// The leader gives the pods of a silent node away before the node has stopped them.
     EarlyFence,
+    /// A witness confirms that it has no leader although it has one.
+    FalseWitness,
     /// A watch leaves changes out.
     WatchGap,
     /// A follower answers a read before it has the newest entries.
@@ -42,7 +44,7 @@ pub enum Defect {
 
 impl Defect {
     /// All faults.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::UnsyncedLog,
         Self::LoneAck,
         Self::ForgottenRequest,
@@ -52,6 +54,7 @@ impl Defect {
         Self::EarlyNotice,
         Self::EarlyExport,
         Self::EarlyFence,
+        Self::FalseWitness,
         Self::WatchGap,
         Self::StaleRead,
         Self::LostUpdate,

@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Stage {
-    /// Runs a command about a fault, or else one about the repository.
+    /// Runs a command about a fault, or else one about witnesses.
     pub(super) fn perform_fault(&mut self, verb: &str, rest: &[&str]) -> VerbResult {
         let world = &mut self.world;
         match (verb, rest) {
@@ -78,7 +78,7 @@ impl Stage {
             ("delete", [key]) => {
                 world.delete(Key::parse(key).map_err(|e| e.to_string())?)?;
             }
-            _ => return self.perform_git(verb, rest),
+            _ => return self.perform_fencing(verb, rest),
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Stage {
     }
 }
 
-fn known(world: &World, name: &str) -> Result<NodeName, String> {
+pub(super) fn known(world: &World, name: &str) -> Result<NodeName, String> {
     let name = NodeName::new(name);
     world.nodes.contains_key(&name).then_some(name).ok_or_else(|| "no such node".to_owned())
 }

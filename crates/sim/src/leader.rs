@@ -271,7 +271,7 @@ impl World {
 
     /// The servers run on machines without agents.
     fn server_facts(&self) -> ServerFacts {
-        let mut facts = ServerFacts::default();
+        let mut facts = ServerFacts { obey_rosters: !self.has_old_servers, ..Default::default() };
         if self.planted == Some(Defect::EarlyFence) {
             let silent = self.nodes.iter().filter(|(_, node)| node.cut);
             let never = |(name, _): (&NodeName, _)| (name.clone(), Timestamp(0));

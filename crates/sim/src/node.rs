@@ -11,18 +11,20 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 use model::{
-    Key, Labels, NodeName, Object, Revision, Timestamp, VolumeFolder,
+    Clocks, Key, Labels, NodeName, Object, Revision, Timestamp, VolumeFolder,
+    fencing::{LeaseAck, Roster},
     session::{Hello, ObservedPod, ToAgent, ToServer},
 };
 use node::{
     DesiredState, MachineFacts, NodeFacts,
+    fencing::{Fence, FenceRecord, LEASE, Poll},
     files::PodDns,
     ipam::PodRange,
     pods::{Effect, Event, Pods, Settings},
     volumes,
 };
 
-use super::machine::Machine;
+use super::{machine::Machine, world::START};
 
 /// The first and the longest pause between two attempts to reach a server (as in the agent's
 /// session).
@@ -37,13 +39,16 @@ pub(super) struct Node {
     pub(super) machine: Machine,
     /// The process of the agent; `None` while it does not run.
     pub(super) agent: Option<Agent>,
-    /// The time of the last heartbeat that a server received; `None` after the machine lost its
-    /// power.
-    pub(super) heard: Option<Timestamp>,
+    /// The agent's files with its lease and its roster.
+    pub(super) record: FenceRecord,
+    /// Whether the agent is of a release without witnesses.
+    pub(super) is_old: bool,
     /// The agent's file with the desired state.
     pub(super) disk: DesiredState,
     /// Whether all packets between the node and the servers are dropped.
     pub(super) cut: bool,
+    /// A number shared by the nodes that are cut off together, and still reach each other.
+    pub(super) island: Option<u64>,
     /// Whether only the packets to the node are dropped.
     pub(super) deaf: bool,
     /// The servers from and to which all packets are dropped.
@@ -72,6 +77,7 @@ pub(super) enum End {
 pub(super) struct Agent {
     pub(super) epoch: u64,
     pods: Pods,
+    pub(super) fence: Fence,
     pub(super) known: DesiredState,
     range: Option<PodRange>,
     latest: BTreeMap<String, ObservedPod>,
@@ -134,7 +140,9 @@ impl Node {
             labels,
             machine: Machine::new(name),
             agent: None,
-            heard: None,
+            record: FenceRecord::default(),
+            is_old: false,
+            island: None,
             disk: DesiredState::default(),
             cut: false,
             deaf: false,
@@ -153,7 +161,12 @@ impl Node {
         let settings =
             Settings { node: self.facts.node.clone(), dns: PodDns::default(), range: None };
         let (pods, effects) = Pods::new(settings);
+        if self.is_old {
+            self.record.roster = None;
+        }
+        let uptime = self.clocks(now).uptime;
         self.agent = Some(Agent {
+            fence: Fence::new(self.name.clone(), LEASE, self.record.clone(), uptime),
             epoch: self.epoch,
             pods,
             known: self.disk.clone(),
@@ -169,9 +182,7 @@ impl Node {
             tick_at: None,
         });
         let mut wants = Wants { effects: effects.into(), ..Wants::default() };
-        if let Some(at) = self.heard {
-            self.apply_into(Event::Heard(at), now, &mut wants);
-        }
+        self.pass_lease(now, &mut wants);
         if self.disk != DesiredState::default() {
             self.act(now, &mut wants);
         }
@@ -190,6 +201,7 @@ impl Node {
             generation: agent.known.generation,
             cluster: agent.known.cluster().to_owned(),
             pod_range: self.pod_range().unwrap_or_default(),
+            reads_leases: !self.is_old,
             labels,
             status: self.status(since),
         })
@@ -236,7 +248,11 @@ impl Node {
         let Some(agent) = &mut self.agent else { return wants };
         let was_elsewhere = agent.known.is_elsewhere();
         match message {
-            ToAgent::Welcome(welcome) => wants.save |= agent.known.greet(welcome),
+            ToAgent::Welcome(welcome) => {
+                agent.fence.greet(&welcome.cluster);
+                self.record.roster = agent.fence.roster().cloned();
+                wants.save |= agent.known.greet(welcome);
+            }
             ToAgent::Desired(desired) => match agent.known.take(desired) {
                 Ok(true) => {
                     wants.save = true;
@@ -255,14 +271,49 @@ impl Node {
                     wants.broken = Some(text);
                 }
             },
-            ToAgent::Heard(at) => {
-                self.heard = Some(at);
-                self.apply_into(Event::Heard(at), now, &mut wants);
+            ToAgent::Heard(at) => self.renew(at, None, now, &mut wants),
+            ToAgent::Lease(lease) => {
+                self.renew(lease.heartbeat, lease.roster, now, &mut wants);
+                let roster = self.record.roster.as_ref().map(|roster| roster.serial);
+                wants.reports.push(ToServer::LeaseAck(LeaseAck { token: lease.token, roster }));
             }
             ToAgent::Goodbye(_) => {}
         }
         self.bring(&mut wants);
         wants
+    }
+
+    /// Both clocks of the machine, when its wall clock shows `now`.
+    fn clocks(&self, now: Timestamp) -> Clocks {
+        Clocks { now, uptime: Timestamp(now.0 - self.clock_ahead_ms).since(START) }
+    }
+
+    /// Notes the leader's answer to a heartbeat.
+    fn renew(&mut self, at: Timestamp, roster: Option<Roster>, now: Timestamp, wants: &mut Wants) {
+        let clocks = self.clocks(now);
+        if let Some(agent) = &mut self.agent {
+            agent.fence.hear(at, roster, clocks);
+        }
+        self.pass_lease(now, wants);
+    }
+
+    /// Notes the answers of witnesses.
+    pub(super) fn end_poll(&mut self, poll: Poll, now: Timestamp) -> Wants {
+        let (uptime, mut wants) = (self.clocks(now).uptime, Wants::default());
+        if let Some(agent) = &mut self.agent {
+            agent.fence.end_poll(poll, uptime);
+        }
+        self.pass_lease(now, &mut wants);
+        wants
+    }
+
+    /// Stores the fence, and tells the pods when the lease began.
+    fn pass_lease(&mut self, now: Timestamp, wants: &mut Wants) {
+        let Some(Agent { fence, .. }) = &self.agent else { return };
+        self.record = FenceRecord { renewal: fence.renewal(), roster: fence.roster().cloned() };
+        if let Some(at) = fence.heard_at(self.clocks(now)) {
+            self.apply_into(Event::Heard(at), now, wants);
+        }
     }
 
     fn report_all(&self, wants: &mut Wants) {
@@ -348,8 +399,9 @@ impl Node {
 
     /// The time at which the agent needs the next tick, by a clock that is right.
     pub(super) fn wake(&self) -> Option<Timestamp> {
-        let at = self.agent.as_ref()?.pods.wake()?;
-        Some(Timestamp(at.0.saturating_sub(self.clock_ahead_ms)))
+        let agent = self.agent.as_ref()?;
+        let pods = agent.pods.wake().map(|at| Timestamp(at.0.saturating_sub(self.clock_ahead_ms)));
+        pods.into_iter().chain(agent.fence.poll_at(&agent.known).map(|at| START + at)).min()
     }
 }
 

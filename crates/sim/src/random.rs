@@ -98,7 +98,7 @@ pub struct Failure {
     pub what: String,
     /// The commands of the run.
     pub script: String,
-    planted: Option<Defect>,
+    pub(super) planted: Option<Defect>,
 }
 
 impl Failure {

@@ -69,7 +69,8 @@ impl World {
         let files = self.repository.status_tree.iter().filter(|(at, _)| at.starts_with("nodes/"));
         let named = files.filter_map(|(_, bytes)| report::NodeFile::read(bytes));
         let named: Vec<String> = named.map(|node| node.summary.name).collect();
-        let unknown = self.nodes.keys().filter(|node| !named.contains(&node.to_string()));
+        let is_outdated = self.has_other_roster(&named);
+        let unknown = self.nodes.keys().filter(|n| is_outdated || !named.contains(&n.to_string()));
         self.forgotten.extend(unknown.cloned());
         self.clusters += 1;
         self.history.begin_anew();

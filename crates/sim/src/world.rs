@@ -59,6 +59,8 @@ pub(super) struct World {
     pub(super) deadlines: Vec<PathDeadline>,
     /// Whether random faults may stop servers.
     pub(super) servers_die: bool,
+    /// Whether the servers are of a release without witnesses.
+    pub(super) has_old_servers: bool,
     /// A fault that a test has planted.
     pub(super) planted: Option<Defect>,
     /// A receiver of notices.
@@ -113,6 +115,7 @@ impl World {
             on_failure: None,
             deadlines: Vec::new(),
             servers_die: false,
+            has_old_servers: false,
             planted,
             chat: None,
             clients: Vec::new(),

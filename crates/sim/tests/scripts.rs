@@ -27,6 +27,10 @@ const SEEDS: (u64, u64) = if cfg!(debug_assertions) { (50, 10) } else { (1_000, 
 const SHORT: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(60);
 
+/// The usual virtual time of a run about fencing, and the number of such runs.
+const PARTITIONS: Duration = Duration::from_secs(25 * 60);
+const PARTITION_SEEDS: u64 = if cfg!(debug_assertions) { 3 } else { 40 };
+
 /// The planted faults that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
 /// looks for all faults, and the name of one for that one.
 const QUICK: [Defect; 3] = [Defect::ForgottenRequest, Defect::SnapshotGap, Defect::WatchGap];
@@ -92,6 +96,14 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// One random run; [`PARTITIONS`] stands for a run about fencing.
+fn run(seed: u64, span: Duration, planted: Option<Defect>) -> Result<(), Failure> {
+    if span == PARTITIONS {
+        return sim::partitions(seed, planted);
+    }
+    sim::random(seed, span, planted).map(drop)
+}
+
 /// Runs seeds and returns the failures; `first_only` ends with the first one.
 fn run_seeds(
     seeds: Range<u64>,
@@ -105,7 +117,7 @@ fn run_seeds(
         if seed >= seeds.end || first_only && !failures.lock().unwrap().is_empty() {
             return false;
         }
-        if let Err(failure) = sim::random(seed, span, planted) {
+        if let Err(failure) = run(seed, span, planted) {
             failures.lock().unwrap().push(failure);
         }
         true
@@ -137,6 +149,12 @@ fn long_random_runs_keep_every_promise() {
     keep_every_promise(SEEDS.1, LONG);
 }
 
+/// No ordinal of a StatefulSet runs twice, and none stops while only the servers are down.
+#[test]
+fn long_partitions_keep_one_pod_per_ordinal() {
+    keep_every_promise(PARTITION_SEEDS, PARTITIONS);
+}
+
 /// A fault in a server, an agent or a disk does not stay unseen. Prints how long it takes to find.
 #[test]
 fn random_runs_find_what_is_planted() {
@@ -149,10 +167,12 @@ fn random_runs_find_what_is_planted() {
     let mut missed = Vec::new();
     for fault in Defect::ALL.into_iter().filter(is_wanted) {
         let begun = Instant::now();
-        let found = run_seeds(1..FAULT_SEEDS_MAX, LONG, Some(fault), true);
+        let is_of_fencing = matches!(fault, Defect::EarlyFence | Defect::FalseWitness);
+        let span = if is_of_fencing { PARTITIONS } else { LONG };
+        let found = run_seeds(1..FAULT_SEEDS_MAX, span, Some(fault), true);
         let seconds = begun.elapsed().as_secs_f64();
         // A seed that fails without the fault has not found it.
-        match found.iter().find(|f| run_seeds(f.seed..f.seed + 1, LONG, None, true).is_empty()) {
+        match found.iter().find(|f| run_seeds(f.seed..f.seed + 1, span, None, true).is_empty()) {
             Some(failure) => println!("{fault:?}: {seconds:.1} s, {failure}"),
             None => missed.push(fault),
         }

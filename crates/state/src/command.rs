@@ -15,7 +15,12 @@ use super::view::{ClusterConfig, Origin, main_source};
 /// replica must not guess their meaning.
 ///
 /// Version 3 has no new entries: its servers also read a log that is encrypted on their disk.
-pub const LOG_VERSION: u16 = 4;
+/// Version 5 has none either ([`ROSTERS_SINCE`]).
+pub const LOG_VERSION: u16 = 5;
+
+/// The first version whose servers obey the rosters of witnesses (docs/adr/0039-fencing.md). An
+/// older server must not lead once a roster exists, and stops at an entry of this version.
+pub const ROSTERS_SINCE: u16 = 5;
 
 /// The version of all entries that use nothing newer.
 const FIRST_VERSION: u16 = 1;

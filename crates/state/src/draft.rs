@@ -7,8 +7,8 @@ use model::{Key, Object, RequestId, Revision, Timestamp};
 
 use super::{
     command::{
-        Adopt, Base, Command, DesiredObject, Entry, Expect, FINAL_SINCE, MERGED_SINCE, MergeResult,
-        Op, Outcome, Part, Refusal,
+        Adopt, Base, Command, DesiredObject, Entry, Expect, FINAL_SINCE, LOG_VERSION, MERGED_SINCE,
+        MergeResult, Op, Outcome, Part, Refusal,
     },
     merge::{
         Writer, is_built_in, is_made_anew, merge_for_entry, new_node, parsed, revision_of, wanted,
@@ -38,11 +38,11 @@ impl Draft {
     pub fn entry(&self, view: &View, id: RequestId, at: Timestamp, format: u16) -> Entry {
         let commands = self.commands.iter().cloned();
         let version = match format {
-            FINAL_SINCE.. if self.outdated < OUTDATED_MAX => FINAL_SINCE,
+            FINAL_SINCE.. if self.outdated < OUTDATED_MAX => format.min(LOG_VERSION),
             MERGED_SINCE.. => MERGED_SINCE,
             _ => return Entry::new(id, at, commands.collect()),
         };
-        let merger = Merger { view, is_final: version == FINAL_SINCE };
+        let merger = Merger { view, is_final: version >= FINAL_SINCE };
         Entry { version, id, at, commands: commands.map(|one| merger.command(one)).collect() }
     }
 

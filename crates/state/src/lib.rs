@@ -32,7 +32,8 @@ pub use apply::State;
 pub use check::{Severity, Violation, check, check_step};
 pub use command::{
     Adopt, Base, Command, DesiredObject, ENTRY_BYTES_MAX, Entry, Expect, Keep, LOG_VERSION,
-    MergeResult, NewEvent, Notice, Op, OutboxItem, Outcome, Part, PodReport, Refusal,
+    MergeResult, NewEvent, Notice, Op, OutboxItem, Outcome, Part, PodReport, ROSTERS_SINCE,
+    Refusal,
 };
 pub use draft::Draft;
 pub use event::DELETED;

@@ -309,6 +309,7 @@ pub(super) fn facts() -> Facts {
         isolation: None,
         tunnel: None,
         encrypted: vec![],
+        name_servers: Default::default(),
     }
 }
 

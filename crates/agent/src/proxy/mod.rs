@@ -27,7 +27,7 @@ use node::{
     encryption::{Keyring, Protection, closed_ranges, protections},
     paths::{self, Path, Summary, Tunnel},
     routes::{Peers, ipv6_routes, plan, refusal_of_strangers},
-    rules::{Facts, Family, HostPort, LocalPod, zone},
+    rules::{Facts, Family, HostPort, LocalPod, NameServers, zone},
     services::{ServiceObjects, Services},
 };
 use tokio::{
@@ -53,6 +53,9 @@ use super::{
     routes, tunnel,
     usage::Loads,
 };
+
+/// Longest time for which an agent that stops waits for its last rules.
+const HAND_OVER_MAX: Duration = Duration::from_secs(3);
 
 /// The configuration of a node's proxy.
 #[derive(Clone, Debug)]
@@ -93,6 +96,8 @@ pub struct ProxyInput {
     pub host_ports: Vec<HostPort>,
     /// The pods of this node, and the policies that isolate them; `None` without policies.
     pub isolation: Option<Vec<LocalPod>>,
+    /// Whether the agent is about to stop.
+    pub is_stopping: bool,
 }
 
 /// The state of the proxy.
@@ -112,6 +117,8 @@ pub struct Report {
     pub reach: Reach,
     /// The keys with which other nodes encrypt packets to this node's pods.
     pub keyring: Option<Keyring>,
+    /// Whether the rules for an agent that stops were loaded, or their load has failed.
+    pub is_stopping: bool,
 }
 
 /// A running proxy. Dropping it ends the loop, and leaves all rules and routes in place.
@@ -137,6 +144,19 @@ impl Proxy {
     /// cannot detect them, because the generations of a new cluster may be lower.
     pub fn desire(&self, desired: ProxyInput) {
         self.desired.send_replace(Some(Arc::new(desired)));
+    }
+
+    /// Leads the questions of pods to another node's name server, because this one is about to
+    /// stop. The rules of the next agent lead them back.
+    pub async fn hand_over_names(&self) {
+        let input = self.desired.borrow().as_deref().cloned();
+        let Some(input) = input else { return };
+        self.desire(ProxyInput { is_stopping: true, ..input });
+        let mut report = self.report();
+        let done = report.wait_for(|report| report.is_stopping);
+        if tokio::time::timeout(HAND_OVER_MAX, done).await.is_err() {
+            tracing::warn!(event = "pods reach a name server only through their second resolver");
+        }
     }
 
     /// Requests a check of the host soon, for example after a pod got a port on the bridge.
@@ -327,9 +347,11 @@ impl Loop {
             tunnel: (self.tunnel() != Tunnel::Never)
                 .then(|| plan.peers.values().copied().collect()),
             encrypted: closed_ranges(&self.protections, must_encrypt, pod_cidr, cluster_cidr),
+            name_servers: NameServers::of(pod_cidr, &plan.answering, desired.is_stopping),
             ..self.config.facts.clone()
         };
         let mut failures = self.put_rules(facts).await;
+        report.is_stopping = desired.is_stopping;
         (self.peers, self.answering) = (Some(plan.peers), plan.answering);
         self.ipv6_nodes = plan.ipv6;
         self.address = own_address(nodes(), &node);
@@ -581,8 +603,14 @@ impl Loop {
     /// A report without news.
     fn report_anew(&self) -> Report {
         let before = self.tell.borrow();
-        let Report { programmed, keyring, .. } = *before;
-        Report { programmed, keyring, reach: before.reach.clone(), ..Report::default() }
+        let Report { programmed, keyring, is_stopping, .. } = *before;
+        Report {
+            programmed,
+            keyring,
+            is_stopping,
+            reach: before.reach.clone(),
+            ..Report::default()
+        }
     }
 
     fn say(&self, mut report: Report) {

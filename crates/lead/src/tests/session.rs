@@ -20,6 +20,7 @@ fn hello(cluster: &str) -> Hello {
         generation: Revision(0),
         cluster: cluster.to_owned(),
         pod_range: String::new(),
+        reads_leases: true,
         labels: Default::default(),
         status: Box::default(),
     }
@@ -80,7 +81,7 @@ fn delete_node(cluster: &mut Cluster) {
 fn an_agent_whose_node_is_gone_says_hello_again() {
     let mut cluster = Cluster::empty();
     let beat = || ToServer::Heartbeat(Timestamp(7));
-    let answer = |cluster: &Cluster| reply(cluster.state.view(), &n1(), beat());
+    let answer = |cluster: &Cluster| reply(cluster.state.view(), &Agents::default(), &n1(), beat());
     assert!(matches!(answer(&cluster), Reply::Send(ToAgent::Heard(Timestamp(7)))));
     delete_node(&mut cluster);
     assert!(matches!(answer(&cluster), Reply::End(_)));
@@ -99,7 +100,9 @@ fn hello_from_a_zone() -> Hello {
 #[test]
 fn a_report_that_is_applied_after_the_deletion_of_its_node_is_refused() {
     let view = Cluster::empty().state.view().clone();
-    let Reply::Propose(status) = reply(&view, &n1(), ToServer::Node(Box::default())) else {
+    let Reply::Propose(status) =
+        reply(&view, &Agents::default(), &n1(), ToServer::Node(Box::default()))
+    else {
         panic!("a status is proposed");
     };
     for commands in

@@ -78,8 +78,7 @@ impl Pods {
         self.probe(uid, &want, now, out);
     }
 
-    /// Changes the assignment of a pod that may exist only once, if no server has heard this node
-    /// for too long.
+    /// Changes the assignment of a pod that may exist only once, if the node's lease has ended.
     fn hold_back(&mut self, uid: &str, want: Arc<Assignment>, now: Timestamp) -> Arc<Assignment> {
         if !want.is_single {
             return want;

@@ -686,7 +686,7 @@ fn a_fence_ends_what_does_not_want_to_stop() {
             patient["metadata"]["deletionGracePeriodSeconds"] = 3600.into();
             node.desire(&[patient]);
         }
-        let left = FENCE_SECONDS - 60 + model::session::FENCE_STOP_SECONDS;
+        let left = FENCE_SECONDS - 60 + model::fencing::FENCE_STOP_SECONDS;
         node.wait(left - 1);
         assert_eq!(node.machine.running().len(), 2, "it has its time, {goes_already}");
         node.wait(2);

@@ -29,7 +29,7 @@ use model::{Address, Cidr};
 use smol_str::SmolStr;
 
 use super::{
-    Facts, Family, Ruleset, Table,
+    Facts, Family, Ruleset, Table, name_servers,
     names::{hashed, in_comment},
     service::protocol,
 };
@@ -210,7 +210,11 @@ pub(super) fn put(rules: &mut Ruleset, facts: &Facts<IpAddr>) {
         format!("-s {range} -j KUBE-FROM-PODS"),
         format!("-d {range} -j KUBE-TO-PODS"),
     ];
-    rules.put(Table::Filter, "KUBE-POLICY", of_pods.into());
+    rules.put(
+        Table::Filter,
+        "KUBE-POLICY",
+        [name_servers::exemptions(facts), of_pods.into()].concat(),
+    );
     for (chain, own, other, allowances) in [
         ("KUBE-FROM-PODS", "-s", "-d", (|pod| &pod.egress) as fn(&LocalPod) -> &Vec<Allowance>),
         ("KUBE-TO-PODS", "-d", "-s", |pod| &pod.ingress),

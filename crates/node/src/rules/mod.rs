@@ -45,6 +45,7 @@ mod endpoints;
 mod family;
 mod host_port;
 mod isolation;
+mod name_servers;
 mod names;
 pub mod nftables;
 mod part;
@@ -73,6 +74,7 @@ pub(crate) use endpoints::{conditions, service_of, slices_of};
 pub use family::Family;
 pub use host_port::{HostPort, host_ports};
 pub use isolation::LocalPod;
+pub use name_servers::NameServers;
 pub use refusals::Refusals;
 pub use renderer::Renderer;
 pub use ruleset::{ChainKey, Rules, Ruleset, Table, diff};
@@ -119,6 +121,8 @@ pub struct Facts<A = Ipv4Addr> {
     pub tunnel: Option<BTreeSet<IpAddr>>,
     /// The pods whose packets are accepted only when they come encrypted.
     pub encrypted: Vec<Cidr<A>>,
+    /// The name servers that answer this node's pods.
+    pub name_servers: NameServers,
 }
 
 impl Facts {
@@ -141,6 +145,7 @@ impl Facts {
             isolation: self.isolation,
             tunnel: self.tunnel,
             encrypted: all(self.encrypted),
+            name_servers: self.name_servers,
         }
     }
 }
@@ -165,6 +170,7 @@ impl Facts<IpAddr> {
             isolation: None,
             tunnel: None,
             encrypted: vec![],
+            name_servers: Default::default(),
             ..self.clone()
         }
     }

@@ -8,10 +8,10 @@ use std::{
 use model::Cidr;
 
 use super::{
-    Facts, Family, HOST_PORTS, HostPort, ProxyMode, Ruleset, Table, isolation, service::Port,
+    Facts, Family, HOST_PORTS, HostPort, ProxyMode, Ruleset, Table, isolation, name_servers,
+    service::Port,
 };
 use crate::{
-    dns::{DNS_PORT, LISTEN_PORT},
     encryption::Slot,
     paths::{PROBE_PORT, TUNNEL_PORT},
 };
@@ -56,7 +56,7 @@ pub(super) fn render(facts: &Facts<IpAddr>, services: ServiceRules) -> Ruleset {
         return render(&Facts { host_ports: vec![], ..facts.clone() }, services);
     }
     let mut rules = Ruleset::default();
-    let mut fronts = names(facts);
+    let mut fronts = name_servers::translations(facts);
     fronts.extend(services.cluster_ips);
     fronts.extend(services.outside);
     fronts.extend(loopback(facts));
@@ -131,21 +131,6 @@ fn discovery(facts: &Facts<IpAddr>) -> Vec<String> {
     }
 }
 
-/// Leads questions for names to the port of the node's name server, which has an IPv4 address.
-pub(super) fn names(facts: &Facts<IpAddr>) -> Vec<String> {
-    if facts.family() == Family::Ipv6 {
-        return vec![];
-    }
-    let gateway = facts.pod_cidr.gateway();
-    let rule = |protocol: &str| {
-        format!(
-            "-d {gateway}/32 -p {protocol} -m {protocol} --dport {DNS_PORT} -j DNAT \
-             --to-destination {gateway}:{LISTEN_PORT}"
-        )
-    };
-    ["udp", "tcp"].map(rule).into()
-}
-
 /// Sends packets for the node's own addresses to the node ports. These jumps are the last rules of
 /// `KUBE-SERVICES`, so that a cluster IP needs no address lookup.
 fn node_port_jumps(addresses: &[Cidr<IpAddr>]) -> Vec<String> {
@@ -196,6 +181,7 @@ fn input(facts: &Facts<IpAddr>) -> Vec<String> {
         Family::Ipv6 => discovery(facts),
     };
     rules.push(format!("-s {pods} -m conntrack --ctstate DNAT -j ACCEPT"));
+    rules.extend(name_servers::input(facts));
     if let Some(nodes) = &facts.tunnel {
         let tunnel = format!("-p udp -m udp --dport {TUNNEL_PORT} -j");
         let nodes = nodes.iter().filter(|node| Family::of(**node) == family);

@@ -22,6 +22,7 @@ pub(crate) fn facts() -> Facts<IpAddr> {
         isolation: None,
         tunnel: None,
         encrypted: vec![],
+        name_servers: Default::default(),
     }
 }
 
@@ -62,7 +63,7 @@ fn check(services: &[Service], slices: &[EndpointSlice], expect: Expect) {
         "KUBE-POSTROUTING",
         "KUBE-TUNNEL",
     ];
-    let names = shared_chains::names(&facts());
+    let names = name_servers::translations(&facts());
     let mut text = String::new();
     for ((table, chain), rules) in program.rules.chains() {
         if !fixed.contains(&chain.as_str()) {
@@ -102,6 +103,8 @@ fn nothing() {
         -A KUBE-FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
         -A KUBE-INPUT -s 10.244.0.0/16 -d 10.244.1.1/32 -p udp -m udp --dport 9348 -j ACCEPT
         -A KUBE-INPUT -s 10.244.1.0/24 -m conntrack --ctstate DNAT -j ACCEPT
+        -A KUBE-INPUT -s 10.244.0.0/16 -d 10.244.1.1/32 -p udp -m udp --dport 9353 -j ACCEPT
+        -A KUBE-INPUT -s 10.244.0.0/16 -d 10.244.1.1/32 -p tcp -m tcp --dport 9353 -j ACCEPT
         COMMIT
         *nat
         :KUBE-HAIRPIN - [0:0]
@@ -118,6 +121,8 @@ fn nothing() {
         -A KUBE-POSTROUTING -j MASQUERADE --random-fully
         -A KUBE-SERVICES -d 10.244.1.1/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -d 10.244.1.1/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -m addrtype --dst-type LOCAL -j KUBE-NODEPORTS
         COMMIT
     "#]].assert_eq(&build(&facts(), [], []).rules.to_restore());
@@ -339,6 +344,8 @@ fn node_port_addresses_narrow() {
         :KUBE-SERVICES - [0:0]
         -A KUBE-SERVICES -d 10.244.1.1/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -d 10.244.1.1/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -d 192.168.0.0/16 -m addrtype --dst-type LOCAL -j KUBE-NODEPORTS
         COMMIT
     "#]]
@@ -368,6 +375,8 @@ fn a_change_loads_the_changed_chains_only() {
         :KUBE-SVC-67NZLRHBNDSAWJRO - [0:0]
         -A KUBE-SERVICES -d 10.244.1.1/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -d 10.244.1.1/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -m addrtype --dst-type LOCAL -j KUBE-NODEPORTS
         -X KUBE-SVC-67NZLRHBNDSAWJRO
         COMMIT

@@ -62,7 +62,10 @@ pub fn command(view: &View, node: &NodeName, message: ToServer) -> Option<Comman
         }
         ToServer::Events(events) => Some(Command::Write(events.into_iter().map(event).collect())),
         ToServer::StaticPods(pods) => static_pod::mirrors(view, &node, &pods),
-        ToServer::Heartbeat(_) | ToServer::Programmed(_) | ToServer::Survivors(_) => None,
+        ToServer::Heartbeat(_)
+        | ToServer::LeaseAck(_)
+        | ToServer::Programmed(_)
+        | ToServer::Survivors(_) => None,
     }
 }
 

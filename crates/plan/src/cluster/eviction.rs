@@ -1,7 +1,7 @@
 //! Evicts pods that do not tolerate a node's `NoExecute` taints, and removes pods whose end no
 //! agent will report: their node was deleted, or it has been silent for so long that its agent has
-//! stopped them by itself. The latter holds only for pods of StatefulSets, because their successors
-//! wait for the removal.
+//! stopped them by itself ([`roster`]). The latter holds only for pods of StatefulSets, because
+//! their successors wait for the removal.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,10 @@ use model::{GroupKind, Key, NodeName, Object, Timestamp, leaves_at};
 use schedule::volumes::claims;
 use state::{Change, View};
 
-use super::node::{is_execute, is_unknown, node_taints};
+use super::{
+    node::{is_execute, is_unknown, node_taints},
+    roster,
+};
 use crate::{Controller, Inputs, Plan, batch::Batch, pods, storage::volume::is_folder};
 
 const NAME: &str = "taint-eviction-controller";
@@ -61,7 +64,13 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
                 // The pod can run only on this node, so its agent does not stop it while silent.
                 continue;
             }
-            let Some(at) = fenced_from(object, node, key, inputs) else { continue };
+            let Some(mut at) = fenced_from(object, node, key, inputs) else { continue };
+            if at <= inputs.now {
+                at = outvoted_at(view, key, inputs).unwrap_or_else(|| {
+                    explain_wait(object, pod, key, inputs.now, &mut batch);
+                    inputs.now.plus_seconds(roster::RECHECK_SECONDS)
+                });
+            }
             if at <= inputs.now {
                 let message = format!("Its node {} is silent and has stopped it", key.name);
                 batch.event(object, NAME, "Fenced", message);
@@ -95,12 +104,44 @@ fn has_folder(view: &View, object: &Object, pod: &Pod) -> bool {
     })
 }
 
-/// The time by which a silent node has surely stopped a terminating pod; `None` when only the node
-/// can say that the pod has ended.
+/// The time by which a silent node has stopped a terminating pod, unless witnesses have renewed its
+/// lease; `None` when only the node can say that the pod has ended.
 fn fenced_from(object: &Object, node: &Node, key: &Key, inputs: &Inputs<'_>) -> Option<Timestamp> {
     let heard = inputs.last_heard.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
     let is_fenced = pods::is_single(object) && is_unknown(node);
     is_fenced.then(|| heard.plus_seconds(pods::FENCED_SECONDS))
+}
+
+/// The time from which witnesses cannot have renewed the node's lease; `None` while they can.
+fn outvoted_at(view: &View, key: &Key, inputs: &Inputs<'_>) -> Option<Timestamp> {
+    let node = view.object(key)?;
+    let previous = roster::outvoted_in_previous_at(view, node, inputs)?;
+    Some(previous.max(roster::outvoted_at(view, node, inputs)?))
+}
+
+/// Records once, as a condition and an event, why a pod of a silent node is not replaced.
+fn explain_wait(object: &Object, pod: &Pod, node: &Key, now: Timestamp, batch: &mut Batch) {
+    const CONDITION: &str = "Fenced";
+    const REASON: &str = "NoMajority";
+    if pods::condition(pod, CONDITION).is_some() {
+        return;
+    }
+    let message = format!(
+        "Its node {name} is silent and may still run it: the servers hear too few other nodes to \
+         rule that out. If the machine is off, run `kubectl delete node {name}`",
+        name = node.name
+    );
+    let mut status = pod.status.clone().unwrap_or_default();
+    status.conditions.get_or_insert_default().push(PodCondition {
+        type_: CONDITION.to_owned(),
+        status: "False".to_owned(),
+        reason: Some(REASON.to_owned()),
+        message: Some(message.clone()),
+        last_transition_time: Some(now.to_time()),
+        ..PodCondition::default()
+    });
+    batch.status(object, &status);
+    batch.warning(object, NAME, REASON, message);
 }
 
 /// The reason and message of a pod that is evicted because of a taint.

@@ -8,6 +8,7 @@ pub mod assign;
 pub mod mirror_pod;
 pub mod namesake;
 pub mod rebalance;
+pub mod roster;
 pub mod rotation;
 pub mod server_node;
 pub mod signing;

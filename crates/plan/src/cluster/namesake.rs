@@ -194,6 +194,7 @@ mod tests {
             generation: Revision(0),
             cluster: String::new(),
             pod_range: String::new(),
+            reads_leases: true,
             labels: Labels::new(),
             status: Box::new(status),
         }

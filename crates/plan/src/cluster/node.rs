@@ -85,7 +85,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
     let silence = silence(&key.name, inputs);
     let mut wake_at = silence.next(inputs.now);
-    if let Some(until) = survivors::waits_until(object).map(|at| survivors::corrected(at, inputs)) {
+    if let Some(until) = survivors::end_of_wait(view, object, inputs) {
         match (until <= inputs.now, has_spoken(&node)) {
             (true, true) => node = survivors::arrived(&node),
             (true, false) => batch.delete(object),

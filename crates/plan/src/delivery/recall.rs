@@ -8,7 +8,10 @@ use model::{Key, NodeName, Object};
 use serde_json::{Value, json};
 use state::{ClusterConfig, Command, DesiredObject, Expect, Op, Part, View};
 
-use crate::{cluster::server_node, survivors::Patience};
+use crate::{
+    cluster::{roster, server_node},
+    survivors::Patience,
+};
 
 /// The address and the node ports of a Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,7 +76,8 @@ impl PreviousCluster {
             let object = Object::from_value(&value).ok()?;
             Some(Op::Put { object, expect, part: Part::Main })
         };
-        let ops: Vec<Op> = self.nodes.iter().filter_map(awaited).collect();
+        let mut ops: Vec<Op> = self.nodes.iter().filter_map(awaited).collect();
+        ops.extend(roster::inherit(view, self.nodes.keys().cloned().collect()));
         let room = self.nodes.keys().filter_map(|name| server_node::make_room(view, name));
         let marks = (!ops.is_empty()).then_some(Command::Write(ops));
         room.chain(marks).collect()

@@ -13,10 +13,12 @@ use crate::{Agenda, Inputs, Pool, Timing, agenda::ROUND_COMMANDS_MAX, survivors:
 fn a_round_costs_what_changed() {
     let (last_heard, unheard, timing) = (BTreeMap::new(), BTreeSet::new(), Timing::default());
     let (survivors, pool) = (Survivors::default(), Pool::default());
+    let witnesses = crate::Witnesses::default();
     let at = |now| Inputs {
         now: Timestamp(now),
         last_heard: &last_heard,
         unheard: &unheard,
+        witnesses: &witnesses,
         leads_since: Timestamp(0),
         steps: model::ClockSteps::NONE,
         timing: &timing,

@@ -39,6 +39,7 @@ mod releases;
 mod replica_set;
 mod replication_controller;
 mod resume;
+mod roster;
 mod scheduler;
 mod server_node;
 mod signing;

@@ -253,9 +253,14 @@ fn what_may_exist_once_waits_for_lost_nodes_too() {
     assert!(why.contains("waits for what still runs on lost of the cluster before"), "{why}");
     world.live(179);
     assert_eq!(names(&world), before);
-    world.live(1);
+    world.live(600);
     world.settle();
-    assert!(names(&world).contains(&"db-0".to_owned()), "its agent has stopped the pod by now");
+    assert_eq!(names(&world), before, "the only node of a cluster is its own majority");
+    let why = world.messages("AwaitingNodes").concat();
+    assert!(why.contains("run `kubectl delete node`"), "{why}");
+    world.delete::<Node>("", "lost");
+    world.settle();
+    assert!(names(&world).contains(&"db-0".to_owned()), "its machine is off");
 }
 
 pub(super) fn hello(node: &str, cluster: &str) -> Hello {
@@ -265,6 +270,7 @@ pub(super) fn hello(node: &str, cluster: &str) -> Hello {
         generation: Revision(1),
         cluster: cluster.into(),
         pod_range: String::new(),
+        reads_leases: true,
         labels: Default::default(),
         status: Box::default(),
     }

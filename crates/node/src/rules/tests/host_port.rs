@@ -53,6 +53,8 @@ fn ports_are_told_apart_by_address_and_protocol() {
         -A KUBE-HOSTPORTS -p udp -m comment --comment "shop/any host port" -m udp --dport 5353 -j DNAT --to-destination 10.244.1.5:53
         -A KUBE-SERVICES -d 10.244.1.1/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -d 10.244.1.1/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -m addrtype --dst-type LOCAL -j KUBE-HOSTPORTS
         -A KUBE-SERVICES -m addrtype --dst-type LOCAL -j KUBE-NODEPORTS
         COMMIT
@@ -64,6 +66,8 @@ fn ports_are_told_apart_by_address_and_protocol() {
         :KUBE-HOSTPORTS - [0:0]
         -A KUBE-SERVICES -d 10.244.1.1/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -d 10.244.1.1/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p udp -m udp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
+        -A KUBE-SERVICES -d 169.254.53.53/32 -p tcp -m tcp --dport 53 -j DNAT --to-destination 10.244.1.1:9353
         -A KUBE-SERVICES -m addrtype --dst-type LOCAL -j KUBE-NODEPORTS
         -X KUBE-HOSTPORTS
         COMMIT

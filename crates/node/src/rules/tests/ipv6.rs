@@ -22,6 +22,10 @@ fn facts(mode: ProxyMode) -> Facts {
         isolation: None,
         tunnel: Some(["192.168.0.2".parse().unwrap()].into()),
         encrypted: vec!["10.244.2.0/24".parse().unwrap()],
+        name_servers: crate::rules::NameServers {
+            other: "10.244.2.1".parse().ok(),
+            is_stopping: false,
+        },
     }
 }
 
