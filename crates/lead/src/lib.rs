@@ -8,6 +8,7 @@
 
 mod admit;
 mod agents;
+mod contacts;
 mod drive;
 mod earlier;
 mod entries;
@@ -27,6 +28,7 @@ mod write;
 
 pub use admit::{Admission, AdmissionWork, Verdict, problems_of};
 pub use agents::Agents;
+pub use contacts::may_give_leases;
 pub use drive::{Driver, DriverConfig, PlanRefusal, ServerFacts};
 pub use earlier::{recall, resumed};
 pub use entries::{entries, fit_in_entry, split_report};

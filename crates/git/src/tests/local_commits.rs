@@ -157,5 +157,5 @@ fn an_approval_is_an_empty_commit_on_the_newest_one_alone() {
     mirror.approve(&second, &message("approved"), &ann(), &person(), WITHIN).unwrap();
     let facts = git(&world.origin(), &["log", "-1", "--format=%P %an", "main"]);
     assert_eq!(facts, format!("{second} Ann"));
-    assert_eq!(at_tip(&world, "a.yaml"), "a: 2");
+    assert_eq!(git(&world.origin(), &["show", "main:a.yaml"]), "a: 2");
 }
