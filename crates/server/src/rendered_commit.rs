@@ -462,7 +462,7 @@ pub(super) mod tests {
                 self.state.view(),
                 (MAIN_SOURCE, &spec),
                 trust,
-                Scope::Changed,
+                &Scope::Changed,
             )
             .unwrap()
         }

@@ -135,6 +135,8 @@ impl TrialStorage {
             servers: &[],
             survivors: &Survivors::default(),
             pool: &Pool::default(),
+            witnesses: &crate::cluster::roster::Witnesses::default(),
+            free_bytes: u64::MAX,
         };
         let plan = (controller.plan)(self.view(), key, &inputs);
         self.apply(plan.commands);

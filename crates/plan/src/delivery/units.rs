@@ -195,7 +195,8 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
     match guard(view, source, &parent.spec.prune, &gone, &tip.trailers) {
         Ok(()) => {
             for name in gone.iter().map(|unit| unit.key().name.as_str()) {
-                let marks = crate::storage::deletion::marks(view, name, &tip.commit, pruned(view, name));
+                let marks =
+                    crate::storage::deletion::marks(view, name, &tip.commit, pruned(view, name));
                 planned.commands.extend(marks);
             }
             let ends: Result<Vec<_>, _> = gone.into_iter().map(end).collect();

@@ -11,6 +11,7 @@ use seal::Keyring;
 use serde_json::{Value, json};
 
 use super::{gather::change, *};
+use crate::rendered_commit::RenderedCommit;
 use crate::rendered_commit::tests::{World, map};
 
 /// Checks the result of a client's write. The client has seen the first commit; the second one,
