@@ -54,6 +54,28 @@ tests:
             value: 1
       - { eval_time: 131m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
       - { eval_time: 145m, expr: 'ALERTS{alertname="MainstayCommitReverted",alertstate="firing"}' }
+  - name: MainstayObjectTooLarge
+    interval: 1m
+    input_series:
+      - { series: mainstay_driver_oversized_objects, values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: 'ALERTS{alertname="MainstayObjectTooLarge",alertstate="firing"}' }
+      - eval_time: 10m
+        expr: 'ALERTS{alertname="MainstayObjectTooLarge",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayObjectTooLarge",alertstate="firing",severity="warning"}'
+            value: 1
+  - name: MainstaySettingsMismatch
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_settings_mismatch{instance="s1",setting="source"}', values: 0x4 1x20 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstaySettingsMismatch",alertstate="firing"}' }
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstaySettingsMismatch",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstaySettingsMismatch",alertstate="firing",instance="s1",setting="source",severity="warning"}'
+            value: 1
   - name: MainstaySourceNotReady
     interval: 1m
     input_series:

@@ -39,6 +39,7 @@ impl Stage {
         self.deploy("web", &["image=web:9", "replicas=2"]);
         self.commit("peace", "peace | Prune-Approved: yes | Deploy-Deadline: 5m");
         self.world.expect_health();
+        self.world.examine_claim_data();
     }
 }
 

@@ -4,6 +4,8 @@
 //! A run is a script that is written while it is played, so that a failure can be played again and
 //! made shorter.
 
+mod stateful;
+
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use model::Timestamp;
@@ -168,6 +170,8 @@ struct RandomRun {
     seed: u64,
     /// Whether the run is one of very many: its cluster and its commits are small.
     is_short: bool,
+    /// Whether the run also has claims, hooks and operational writes.
+    is_stateful: bool,
 }
 
 impl RandomRun {
@@ -180,8 +184,20 @@ impl RandomRun {
         stage.world.story.is_muted = true;
         let (script, ends) = (Vec::new(), BTreeMap::new());
         let (commits, faults) = (0, 0);
-        let mut run =
-            Self { rng, stage, script, ends, commits, faults, servers, nodes, seed, is_short };
+        let is_stateful = seed % 2 == 1;
+        let mut run = Self {
+            rng,
+            stage,
+            script,
+            ends,
+            commits,
+            faults,
+            servers,
+            nodes,
+            seed,
+            is_short,
+            is_stateful,
+        };
         run.perform(format!("chaos {seed}"));
         run.perform("chat".to_owned());
         run.perform(format!("servers {servers}"));
@@ -192,6 +208,9 @@ impl RandomRun {
             for (tag, how) in IMAGES {
                 run.perform(format!("image {app}:{tag} {how}"));
             }
+        }
+        if is_stateful {
+            run.begin_stateful();
         }
         if !is_short && seed.is_multiple_of(OUTAGE_EVERY) {
             run.begin_outage(seed / OUTAGE_EVERY);
@@ -245,9 +264,19 @@ impl RandomRun {
         while self.stage.world.now < until && self.is_well() {
             let next = Duration::from_millis(100) + self.draw_time(pause * 2);
             self.wait(next);
-            if self.draw(3) == 0 { self.commit() } else { self.fault(pause) }
+            if self.draw(3) == 0 {
+                self.commit()
+            } else {
+                self.fault(pause)
+            }
+            if self.is_stateful && self.is_well() && self.draw(4) == 0 {
+                self.operate();
+            }
         }
         if self.is_well() {
+            if self.is_stateful {
+                self.end_stateful();
+            }
             self.perform("peace".to_owned());
         }
     }
@@ -288,6 +317,9 @@ impl RandomRun {
         for _ in 0..=more {
             self.edit();
         }
+        if self.is_stateful {
+            self.edit_stateful();
+        }
         if self.seed.wrapping_add(self.commits.into()).is_multiple_of(LARGE_EVERY) {
             self.perform("deploy-many large 4 replicas=2 grace=1 pad=140000".to_owned());
         }
@@ -297,7 +329,9 @@ impl RandomRun {
             _ => self.perform("try remove bad.yaml".to_owned()),
         }
         let approval = self.one_of(&["", " | Prune-Approved: yes"]);
-        self.perform(format!("commit {name} change{approval}"));
+        // Without a deadline, a StatefulSet fails only after most runs have ended.
+        let deadline = if self.is_stateful { " | Deploy-Deadline: 15s" } else { "" };
+        self.perform(format!("commit {name} change{approval}{deadline}"));
         if self.draw(4) == 0 {
             // Somebody writes with kubectl before the leader has seen the push.
             self.perform(format!("config notes level={}", self.commits));

@@ -8,7 +8,7 @@ use model::{CommitId, CommitName, Object};
 use plan::delivery::{purpose::REVERT_TRAILER, rollback::Rollback};
 use state::{Change, View};
 
-use super::world::World;
+use super::{claim_data::Fate, world::World};
 
 impl World {
     /// Checks that a claim is only deleted when a person has approved it. The approval of a push
@@ -47,6 +47,15 @@ impl World {
             if is_deleted && !is_ephemeral && !self.approved_claims.contains(old.uid()) {
                 self.fail(format!("{} was deleted without a person's approval", change.key));
             }
+        }
+    }
+
+    /// Checks that every row that a pod has written is still on its node or in the trash.
+    /// `examine_claims` has checked that a person approved each deletion.
+    pub(super) fn examine_claim_data(&mut self) {
+        let data = self.view().map(|view| self.claim_data(&view)).unwrap_or_default();
+        if let Some(lost) = data.iter().find(|data| data.fate == Fate::Lost) {
+            self.fail(format!("the data of {} on {} are lost", lost.claim, lost.node));
         }
     }
 

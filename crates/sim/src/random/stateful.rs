@@ -1,0 +1,74 @@
+//! The part of a random run that has claims with contents, hooks and operational writes.
+
+use super::{IMAGES, RandomRun};
+
+/// A StatefulSet in a namespace of its own, and a Deployment with a claim of the same name.
+const LEDGER: &str = "bank/ledger";
+const ORDERS: &str = "orders";
+
+impl RandomRun {
+    /// Declares the images of the workloads and hooks of this module.
+    pub(super) fn begin_stateful(&mut self) {
+        for app in ["ledger", ORDERS] {
+            for (tag, how) in IMAGES {
+                self.perform(format!("image {app}:{tag} {how}"));
+            }
+        }
+        self.perform("image migrate:good exits 0 after 1s".to_owned());
+        self.perform("image migrate:bad exits 1 after 1s".to_owned());
+    }
+
+    /// Adds, changes or removes something that holds data, or a hook.
+    pub(super) fn edit_stateful(&mut self) {
+        let tag = self.one_of(&["1", "2", "missing", "unready", "crash"]);
+        let commands = match self.draw(8) {
+            0 | 1 => vec![
+                "namespace bank".to_owned(),
+                format!("deploy {LEDGER} kind=StatefulSet volume=data grace=1 image=ledger:{tag}"),
+            ],
+            2..=4 => vec![
+                self.grown_claim(),
+                format!(
+                    "deploy {ORDERS} claim={ORDERS} strategy=Recreate grace=1 deadline=15 \
+                     image={ORDERS}:{tag}"
+                ),
+            ],
+            5 => {
+                let files = [
+                    ["orders.yaml", "orders-claim.yaml"],
+                    ["bank/ledger.yaml", "bank-namespace.yaml"],
+                ];
+                files[self.draw(2) as usize].map(|file| format!("try remove {file}")).to_vec()
+            }
+            _ => {
+                let tag = self.one_of(&["good", "good", "bad"]);
+                let phase = self.one_of(&["PreSync", "PostSync"]);
+                vec![format!("job migrate image=migrate:{tag} hook={phase} limit=0")]
+            }
+        };
+        commands.into_iter().for_each(|command| self.perform(command));
+    }
+
+    /// Scales or restarts a workload, or rolls back, as a person on call does.
+    pub(super) fn operate(&mut self) {
+        let name = format!("o{}", self.script.len());
+        let workload = self.one_of(&["web", "api", LEDGER, ORDERS]);
+        let command = match self.draw(4) {
+            0 => format!("try rollback as {name}"),
+            1 => format!("try restart {workload} as {name}"),
+            _ => format!("try scale {workload} {} as {name}", self.draw(2)),
+        };
+        self.perform(command);
+    }
+
+    /// Leaves files from which a healthy commit can be made, whatever was reverted.
+    pub(super) fn end_stateful(&mut self) {
+        self.perform("try remove migrate-job.yaml".to_owned());
+        self.perform(self.grown_claim());
+    }
+
+    /// A claim that is larger with each commit, so that no revert can restore its size.
+    fn grown_claim(&self) -> String {
+        format!("claim {ORDERS} size={}Mi", 100 + self.commits)
+    }
+}
