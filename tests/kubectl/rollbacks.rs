@@ -232,7 +232,7 @@ fn a_write_over_the_storage_quota_pushes_nothing() {
     let create = |name: &str| {
         let data = "x".repeat(400_000);
         let map = format!(
-            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{a: {data}}}}}"
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: {data}}}\n"
         );
         let before = world.tip();
         world.feed(0, "kubectl", &["create", "-f", "-"], &map).err().map(|error| (before, error))

@@ -288,7 +288,7 @@ fn what_fails_of_a_team_goes_back_and_is_taken_back_once() {
     team.world.start_again(leader);
     team.is("one", "first");
     assert_eq!(team.get(0, &["deploy", "-n", "team", "-o", "name"]), "");
-    team.says("its revert is on its way");
+    team.says("which is not pushed yet");
     // The leader dies once more, before the revert could be pushed.
     let leader = team.world.leader();
     team.world.kill(leader);
@@ -340,7 +340,7 @@ fn a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed() {
     releases();
     let branch = format!("mainstay/revert/team.{bad}");
     let status_text = || team.get(0, &["gitsource", "team", "-o", "jsonpath={.status}"]);
-    let words = format!("it is proposed on the branch {branch}");
+    let words = format!("merge the branch {branch}");
     team.world.until("it is proposed", || status_text().contains(&words));
     assert_eq!(value(), "first");
     assert_eq!(team.reverts(&branch, &format!("team.{bad}")), 1);
@@ -352,7 +352,7 @@ fn a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed() {
     team.world.pushes("team.yaml", &hold);
     let third = team.pushes("one.yaml", &(map("one", "team", "third") + &stuck("team")));
     releases();
-    team.world.until("it is held", || status_text().contains("is held: take it back"));
+    team.world.until("it is held", || status_text().contains("or push a fix"));
     assert_eq!(value(), "first");
     let branches = team.git(&["for-each-ref", "--format=%(refname)", "refs/heads/mainstay/revert"]);
     assert!(!branches.contains(&third), "{branches}");

@@ -67,8 +67,8 @@ impl Mirror {
             .map(commit_id)
     }
 
-    /// Packs the commits from `base` to `newest`, for [`take_pack`](Self::take_pack) of a mirror that
-    /// has `base`.
+    /// Packs the commits from `base` to `newest`, for [`take_pack`](Self::take_pack) of a mirror
+    /// that has `base`.
     pub fn pack_since(&self, base: &CommitId, newest: &CommitId) -> Result<Vec<u8>> {
         let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
         pack(&self.repository()?, Some(base), newest)
@@ -122,8 +122,8 @@ impl Reader {
         Ok(paths.collect())
     }
 
-    /// Merges the changes that `ours` and `theirs` made to a file of `base`, line by line; `None` on
-    /// a conflict, and when one of the three lacks the file.
+    /// Merges the changes that `ours` and `theirs` made to a file of `base`, line by line; `None`
+    /// on a conflict, and when one of the three lacks the file.
     pub fn merge_file(
         &self,
         path: &str,

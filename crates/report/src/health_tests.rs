@@ -282,3 +282,20 @@ fn a_plan_tells_deleted_pods_from_replaced_ones() {
     "#]]
     .assert_eq(plan_text(&report).split_once('\n').unwrap().1);
 }
+
+#[test]
+fn a_claim_whose_deletion_waits_for_its_pod_is_a_warning() {
+    let mut cluster = cluster();
+    let spec = json!({
+        "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } },
+    });
+    let mut claim = object("v1", "PersistentVolumeClaim", "data", spec, json!({}));
+    claim["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
+    cluster.put(&claim);
+    assert_eq!(rollbacks::warnings(cluster.state.view()), []);
+    let key = key("PersistentVolumeClaim/shop/data");
+    let delete = state::Op::Delete { key, uid: String::new(), grace_seconds: None };
+    cluster.run(state::Command::Write(vec![delete]));
+    let warnings = rollbacks::warnings(cluster.state.view());
+    assert!(warnings[0].message.starts_with("PersistentVolumeClaim shop/data is deleted when"));
+}

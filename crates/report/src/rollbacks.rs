@@ -1,9 +1,10 @@
-//! What rollbacks and writes without the Git host have left for a person to know.
+//! What rollbacks, deletions and writes without the Git host have left for a person to know.
 
-use model::{Key, Problem};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use model::{Key, Object, Problem};
 use state::{MAIN_SOURCE, View};
 
-/// Warnings about the unpushed commits and the retained objects of all sources.
+/// Warnings about unpushed commits, retained objects, and claims whose deletion is pending.
 pub(super) fn warnings(view: &View) -> Vec<Problem> {
     let mut messages = Vec::new();
     for (source, head) in view.heads() {
@@ -27,6 +28,16 @@ pub(super) fn warnings(view: &View) -> Vec<Problem> {
                  or delete it with kubectl"
             ));
         }
+    }
+    let claims = view.list::<PersistentVolumeClaim>(None).map(|(claim, _)| claim);
+    // The claim of an ephemeral volume is deleted with its pod, as intended.
+    let is_ephemeral = |claim: &Object| claim.owners().iter().any(|owner| owner.kind == "Pod");
+    for claim in claims.filter(|claim| claim.is_terminating() && !is_ephemeral(claim)) {
+        messages.push(format!(
+            "{} is deleted when its pods stop, and a new claim of that name starts empty; \
+             `mainstay volume undelete` restores the data from the trash",
+            claim.key()
+        ));
     }
     messages.into_iter().map(|message| Problem { message, ..Problem::default() }).collect()
 }

@@ -763,7 +763,9 @@ fn a_wait_ends_with_the_commit_or_one_after_it() {
     assert_eq!(on(&cluster, SECOND, false), (WaitOutcome::Pending, Some(SECOND.to_owned()), 1));
     let degraded = json!({
         "state": "Degraded", "reason": "DeadlineExceeded", "message": "not healthy after 60s",
-        "timings": { "seenAt": START + 90_000, "admittedAt": START + 90_100 },
+        "timings": {
+            "seenAt": START + 90_000, "admittedAt": START + 90_100, "failedAt": START + 150_100,
+        },
     });
     cluster.commit_status(SECOND, degraded);
     cluster.pod("web-1", "web-1-9", None, unscheduled_status());

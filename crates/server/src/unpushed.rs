@@ -118,8 +118,8 @@ impl Importer {
         }
     }
 
-    /// Rebases the unpushed commits on a new tip and runs the result, if it is valid. The caller has
-    /// the turn.
+    /// Rebases the unpushed commits on a new tip and runs the result, if it is valid. The caller
+    /// has the turn.
     pub(super) async fn rebase(&self, tip: &CommitId) -> Result<RebaseOutcome, Error> {
         let view = self.store.view();
         let tip_alone = RebaseOutcome::TipAlone(unpushed::all_dropped(&view, &self.name, tip));

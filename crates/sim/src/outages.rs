@@ -15,7 +15,7 @@ use model::{Key, Object, Revision, Timestamp};
 use plan::Proposal;
 use state::View;
 
-use super::world::World;
+use super::machine::Machine;
 
 /// The time between two searches for outages.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
@@ -51,28 +51,24 @@ struct Outage {
     is_overdue: bool,
 }
 
-impl World {
-    /// Checks the invariant after an event. Time counts only under one leader that can write.
-    pub(super) fn examine_outages(&mut self) {
-        let mut outages = std::mem::take(&mut self.outages);
-        outages.follow_leader(self.log.term, self.clock_ahead_ms);
-        let leader = self.log.leader.filter(|_| self.log.can_write() && !outages.are_times_void);
-        let broken = match leader {
-            Some(leader) => outages.examine(self, self.log.servers[leader].state.view()),
-            None => {
-                outages.open.clear();
-                None
-            }
-        };
-        self.outages = outages;
-        if let Some(text) = broken {
-            self.fail(text);
-        }
-    }
-}
-
 impl Outages {
-    fn follow_leader(&mut self, term: u64, clock_ahead_ms: i64) {
+    /// Checks the invariant after an event, and returns its violation. Time counts only under one
+    /// leader that can write; `view` is that leader's.
+    pub(super) fn check(
+        &mut self,
+        view: Option<&View>,
+        machines: &[&Machine],
+        now: Timestamp,
+    ) -> Option<String> {
+        let Some(view) = view.filter(|_| !self.are_times_void) else {
+            self.open.clear();
+            return None;
+        };
+        self.examine(view, machines, now)
+    }
+
+    /// Notes the current term and the offset of the servers' clocks.
+    pub(super) fn follow_leader(&mut self, term: u64, clock_ahead_ms: i64) {
         if self.leader != (term, clock_ahead_ms) {
             self.open.clear();
             self.was_clock_set |= self.leader.1 != clock_ahead_ms;
@@ -81,19 +77,19 @@ impl Outages {
         }
     }
 
-    fn examine(&mut self, world: &World, view: &View) -> Option<String> {
-        let is_due = self.searched_at + SEARCH_EVERY <= world.now;
+    fn examine(&mut self, view: &View, machines: &[&Machine], now: Timestamp) -> Option<String> {
+        let is_due = self.searched_at + SEARCH_EVERY <= now;
         if is_due {
-            self.searched_at = world.now;
+            self.searched_at = now;
             self.search(view);
         }
         // A pod may be ready for less than the time between two searches.
         if is_due || self.revision != view.revision() {
             self.revision = view.revision();
-            self.open.retain(|uid, outage| outage.update(world, view, uid));
+            self.open.retain(|uid, outage| outage.update(view, uid, machines, now));
         }
         let mut all = self.open.values_mut().filter(|_| is_due);
-        all.find_map(|outage| outage.violation(view, world.now))
+        all.find_map(|outage| outage.violation(view, now))
     }
 
     /// Adds every workload of Git; [`Outage::update`] drops those that run.
@@ -112,17 +108,16 @@ impl Outages {
 
 impl Outage {
     /// Returns whether the workload is still down.
-    fn update(&mut self, world: &World, view: &View, uid: &str) -> bool {
+    fn update(&mut self, view: &View, uid: &str, machines: &[&Machine], now: Timestamp) -> bool {
         let workload = view.object(&self.key).filter(|o| o.uid() == uid && wants_pods(o));
         let Some(workload) = workload else { return false };
         let pods = report::pods_of(view, workload);
         let is_ready = pods.iter().filter_map(|pod| pod.view::<Pod>()).any(plan::pods::is_ready);
-        let machines = || world.nodes.values().map(|node| &node.machine);
         let runs =
-            |pod: &&Object| machines().flat_map(|m| m.uids()).any(|u| u == (pod.uid(), true));
+            |pod: &&Object| machines.iter().flat_map(|m| m.uids()).any(|u| u == (pod.uid(), true));
         // Nobody can know what runs under a container runtime that hangs.
-        let may_run = machines().any(|machine| machine.hangs) || pods.iter().any(runs);
-        let since = |before: Option<Timestamp>| before.unwrap_or(world.now);
+        let may_run = machines.iter().any(|machine| machine.hangs) || pods.iter().any(runs);
+        let since = |before: Option<Timestamp>| before.unwrap_or(now);
         self.unready_since = (!is_ready).then(|| since(self.unready_since));
         self.stopped_since = (!may_run).then(|| since(self.stopped_since));
         !is_ready || !may_run

@@ -27,6 +27,16 @@ impl World {
         true
     }
 
+    fn examine_outages(&mut self) {
+        self.outages.follow_leader(self.log.term, self.clock_ahead_ms);
+        let leader = self.log.leader.filter(|_| self.log.can_write());
+        let view = leader.map(|leader| self.log.servers[leader].state.view());
+        let machines: Vec<_> = self.nodes.values().map(|node| &node.machine).collect();
+        if let Some(violation) = self.outages.check(view, &machines, self.now) {
+            self.fail(violation);
+        }
+    }
+
     fn happen(&mut self, what: Happening) {
         let term = self.leading.as_ref().map(|l| l.term);
         match what {

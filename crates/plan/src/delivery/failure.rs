@@ -313,7 +313,7 @@ pub(super) fn message(bad: &CommitName, status: &CommitStatus) -> Option<String>
     let by = failure.commit.as_deref().map(|id| id.get(..7).unwrap_or(id));
     let why = &failure.why;
     let outcome = match (failure.revert, by) {
-        (_, None) => "it is being rolled back".to_owned(),
+        (_, None) => "a rollback is due".to_owned(),
         (RevertState::Due, Some(by)) => format!("rolled back by {by}, which is not pushed yet"),
         (RevertState::Pushed, Some(by)) => format!("rolled back by {by}"),
         (RevertState::Proposed, Some(by)) => format!(

@@ -175,7 +175,7 @@ impl<'a> Review<'a> {
             }
         }
         let reason = format!(
-            "{key} keeps {}: the change is not allowed, or would delete a claim",
+            "{key} keeps {}: changing it back is not allowed, or would delete a claim",
             kept.join(", ")
         );
         (!kept.is_empty()).then_some(Correction { value: Some(value), reason })

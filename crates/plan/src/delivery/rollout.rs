@@ -149,7 +149,8 @@ pub(crate) fn ordering<'a>(view: &'a View, origin: &Origin) -> Option<&'a Commit
         std::sync::LazyLock::new(Default::default);
     let has_been_healthy = |status: &CommitStatus| {
         let mut all = view.commits_of(&origin.source).map(|(.., commit)| &commit.status.timings);
-        all.any(|timings| timings.healthy_at >= status.timings.admitted_at.or(Some(0)))
+        status.timings.healthy_at.is_some()
+            || all.any(|timings| timings.healthy_at > status.timings.admitted_at)
     };
     origin.rollouts.last().into_iter().chain([&origin.commit]).find_map(|id| {
         let status = &view.commit_of(&origin.source, id)?.status;

@@ -62,7 +62,9 @@ fn a_definition_with_objects_needs_approval() {
     let put = state::Op::Put { object, expect: state::Expect::Absent, part: state::Part::Main };
     world.done(vec![state::Command::Write(vec![put])]);
     add_claim_of(&mut world, "Store.example.org/default/orders");
-    expect![""].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])));
+    expect![[r#"
+        the commit deletes CustomResourceDefinition stores.example.org and with it Store default/orders, and PersistentVolumeClaim default/data: add the trailer "Prune-Approved: yes" to the commit message if it is meant
+    "#]].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])));
     let approved = child(&world, MAIN_SOURCE, 'b', &[OTHER], &APPROVED);
     assert_eq!((problems(&approved), approved.warnings.len()), (String::new(), 1));
 }
@@ -71,7 +73,9 @@ fn a_definition_with_objects_needs_approval() {
 fn the_owner_of_a_claim_needs_approval_and_is_retained_by_a_rollback() {
     let mut world = running(&[OTHER, SHOP]);
     add_claim_of(&mut world, "ConfigMap/default/other");
-    expect![""].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[SHOP], &[])));
+    expect![[r#"
+        the commit deletes ConfigMap default/other and with it PersistentVolumeClaim default/data: add the trailer "Prune-Approved: yes" to the commit message if it is meant
+    "#]].assert_eq(&problems(&child(&world, MAIN_SOURCE, 'b', &[SHOP], &[])));
     let rollback = child(&world, MAIN_SOURCE, 'b', &[SHOP], &[("Via", "mainstay rollback")]);
     assert_eq!(
         (rollback.deletes.len(), &*rollback.retained),

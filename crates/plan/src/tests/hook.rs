@@ -179,6 +179,28 @@ fn a_hook_that_fails_fails_the_commit_and_the_alarm_runs() {
 }
 
 #[test]
+fn a_stateful_set_that_waits_for_a_hook_replaces_its_only_pod_in_the_old_version() {
+    let mut world = world();
+    let db = |image: &str| {
+        let mut value = deployment("db", 1, image, json!({ "serviceName": "db" }));
+        value["kind"] = "StatefulSet".into();
+        value
+    };
+    world.commit('a', vec![db("db:1")], None);
+    world.settle();
+    serve(&mut world);
+    world.commit('b', vec![hook("migrate", "PreSync", &[]), db("db:2")], None);
+    world.settle();
+    world.delete::<Pod>("default", "db-0");
+    world.settle();
+    serve(&mut world);
+    assert_eq!(running(&world), ["db:1", "migrate"]);
+    end(&mut world, "migrate", 0);
+    serve(&mut world);
+    assert_eq!(running(&world), ["db:2"]);
+}
+
+#[test]
 fn a_hook_that_is_done_goes_and_is_not_missed() {
     let mut world = world();
     let policy = [("argocd.argoproj.io/hook-delete-policy", "HookSucceeded")];

@@ -67,11 +67,12 @@ fn a_write_is_made_on_what_was_pushed_meanwhile_field_by_field() {
     check(
         |v| v["spec"]["replicas"] = 5.into(),
         expect![[r#"
-        5 of "web:1"
-        Change Deployment shop/web: spec.replicas
+            5 of "web:1"
+            Change Deployment shop/web: spec.replicas
 
-        Via: kubectl/v1.33.2 (patch)
-    "#]],
+            Via: kubectl/v1.33.2 (patch)
+            Mainstay-Operation: scale
+        "#]],
     );
     check(
         |v| v["spec"]["replicas"] = 7.into(),

@@ -169,7 +169,9 @@ impl<'a> Step<'a, '_> {
             rules.update = Update::Partition { from: rules.replicas, most: 0 };
         }
         let mut deeds = self.returning(&rules, &members, inputs);
-        if deeds.is_empty() && (held.is_none() || !members.is_empty()) {
+        // A waiting set also replaces its last pod, because the awaited hook may need it.
+        let is_running = !members.is_empty() || status.replicas > 0;
+        if deeds.is_empty() && (held.is_none() || is_running) {
             deeds = step::next(&members, &rules);
         }
         self.keep_claims(&rules, &members);
