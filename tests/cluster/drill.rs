@@ -72,7 +72,7 @@ pub(crate) fn ids(found: &[(u8, Container)]) -> Vec<(u8, String, String)> {
 }
 
 /// Removes the server and the repository, and puts the clone in the repository's place.
-fn lose_servers(w: &World, clone: &Path) {
+pub(crate) fn lose_servers(w: &World, clone: &Path) {
     w.kill_server(1);
     fs::remove_dir_all(w.server_dir(1)).unwrap();
     fs::remove_dir_all(w.path("repo.git")).unwrap();

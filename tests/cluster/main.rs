@@ -15,6 +15,8 @@ mod keys;
 mod look;
 mod members;
 mod nodes;
+mod postgres;
+mod postgres_image;
 mod servers;
 mod services;
 mod source;
