@@ -17,14 +17,15 @@ use k8s_openapi::api::{
     coordination::v1::Lease,
     core::v1::{Event, Node, Pod},
 };
-use kinds::{
-    Commit, CommitRollout, CommitStatus, HookPhase, Order, RolloutState, is_workload, order,
-};
+use kinds::{Commit, CommitStatus, HookPhase, Order, RolloutState, is_workload, order};
 use model::{CommitId, Key, Object, Problem};
 use render::Manifests;
 use state::{Change, DesiredObject, Origin, View};
 
-use crate::delivery::{health::is_current, rollout};
+use crate::delivery::{
+    health::is_current,
+    rollout::{self, RolloutOrder},
+};
 
 /// The reason why a workload that has not started yet may not start; `None` when it may start.
 ///
@@ -45,7 +46,7 @@ pub(super) fn hold(view: &View, object: &Object) -> Option<String> {
         return Some("has run with this commit before".to_owned());
     }
     let rollout = rollout::ordering(view, origin)?;
-    if let Some(why) = hold_in_phase(view, key, &own, rollout) {
+    if let Some(why) = hold_in_phase(view, key, &own, &rollout) {
         return Some(why);
     }
     if let Some(dependency) = own.after.iter().find(|other| !is_current(view, other)) {
@@ -65,7 +66,7 @@ pub(super) fn hold(view: &View, object: &Object) -> Option<String> {
 pub(super) fn hold_back(view: &View, object: &Object) -> Option<String> {
     view.hooks().next()?;
     let rollout = rollout::ordering(view, view.origin(object.key())?)?;
-    hold_in_phase(view, object.key(), &order(object), rollout)
+    hold_in_phase(view, object.key(), &order(object), &rollout)
 }
 
 /// The commit that created a hook.
@@ -89,7 +90,12 @@ fn phase(order: &Order) -> HookPhase {
 
 /// The reason why an object waits for an earlier phase; a hook also waits for the hooks of lower
 /// waves.
-fn hold_in_phase(view: &View, key: &Key, own: &Order, rollout: &CommitRollout) -> Option<String> {
+fn hold_in_phase(
+    view: &View,
+    key: &Key,
+    own: &Order,
+    rollout: &RolloutOrder<'_>,
+) -> Option<String> {
     let source = &view.origin(key)?.source;
     let of_source = |key: &Key| view.origin_in(source, key).is_some();
     let mut before: Vec<(HookPhase, i32, &Key)> = Vec::new();
@@ -97,9 +103,8 @@ fn hold_in_phase(view: &View, key: &Key, own: &Order, rollout: &CommitRollout) -
         let Some(object) = view.object(other) else { continue };
         let of = order(object);
         let Some(hook) = of.hook else { continue };
-        // A later commit may run a hook again that has succeeded for this rollout.
         let is_elsewhere = hook.is_namespaced && other.namespace != key.namespace;
-        if is_elsewhere || rollout.hooks.contains(&other.to_path()) {
+        if is_elsewhere || !rollout.awaits(view, other) {
             continue;
         }
         let earlier = hook.phase < phase(own);
@@ -146,7 +151,7 @@ fn chain<'a>(
 }
 
 /// The workloads that come from Git.
-fn workloads(view: &View) -> impl Iterator<Item = &Key> {
+pub(crate) fn workloads(view: &View) -> impl Iterator<Item = &Key> {
     kinds::workloads().into_iter().flat_map(|kind| view.origins_of(&kind)).map(|(key, _)| key)
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
-use kinds::{CommitPurpose, CommitRollout, CommitStatus, RevertState, RolloutState};
+use kinds::{CommitPurpose, CommitStatus, RevertState, RolloutState};
 use model::{CommitId, Key, Object};
 use state::{DesiredObject, Origin, View};
 
@@ -142,11 +142,26 @@ pub(super) fn is_upgraded(view: &View, workload: &Object) -> bool {
     all.filter(|pod| pods::is_ready(pod)).any(is_new)
 }
 
+/// What the order of a workload depends on in its rollout.
+pub(crate) struct RolloutOrder<'a> {
+    admitted_at: Option<i64>,
+    /// The hooks that have succeeded for the rollout.
+    succeeded: &'a [String],
+}
+
+impl RolloutOrder<'_> {
+    /// Whether the rollout waits for a hook: not when it has succeeded for this rollout, and not
+    /// when it runs only for later commits.
+    pub(crate) fn awaits(&self, view: &View, hook: &Key) -> bool {
+        let first = view.origin(hook).and_then(|o| view.commit_of(&o.source, o.rollouts.first()?));
+        let is_later = first.is_some_and(|c| c.status.timings.admitted_at > self.admitted_at);
+        !is_later && !self.succeeded.contains(&hook.to_path())
+    }
+}
+
 /// The rollout whose order a workload must follow: its hooks, waves and dependencies. `None` once
 /// that rollout is over, so that the order never delays scaling, a rollback or a replaced pod.
-pub(crate) fn ordering<'a>(view: &'a View, origin: &Origin) -> Option<&'a CommitRollout> {
-    static UNRECORDED: std::sync::LazyLock<CommitRollout> =
-        std::sync::LazyLock::new(Default::default);
+pub(crate) fn ordering<'a>(view: &'a View, origin: &Origin) -> Option<RolloutOrder<'a>> {
     let has_been_healthy = |status: &CommitStatus| {
         let mut all = view.commits_of(&origin.source).map(|(.., commit)| &commit.status.timings);
         status.timings.healthy_at.is_some()
@@ -154,15 +169,16 @@ pub(crate) fn ordering<'a>(view: &'a View, origin: &Origin) -> Option<&'a Commit
     };
     origin.rollouts.last().into_iter().chain([&origin.commit]).find_map(|id| {
         let status = &view.commit_of(&origin.source, id)?.status;
+        let order = |succeeded| RolloutOrder { admitted_at: status.timings.admitted_at, succeeded };
         let Some(rollout) = &status.rollout else {
             // An earlier release admitted the commit.
-            return (!has_been_healthy(status)).then_some(&*UNRECORDED);
+            return (!has_been_healthy(status)).then(|| order(&[]));
         };
         let is_ordered = match rollout.state {
             RolloutState::Progressing => true,
             RolloutState::Failed => is_unfinished(status) && !has_been_healthy(status),
             RolloutState::Complete | RolloutState::Superseded => false,
         };
-        (is_ordered && rollout.purpose == CommitPurpose::Change).then_some(rollout)
+        (is_ordered && rollout.purpose == CommitPurpose::Change).then(|| order(&rollout.hooks))
     })
 }

@@ -102,9 +102,15 @@ pub(super) fn note_wait(rollout: &mut Rollout<'_>, why: Option<&str>) -> bool {
     true
 }
 
-/// Writes the condition that a ReplicaSet with the template existed already.
+/// Writes the condition that a ReplicaSet with the template existed already. It replaces the
+/// timeout of another ReplicaSet, which would count as the failure of a rollback.
 pub(super) fn note_found(rollout: &mut Rollout<'_>, name: &str) {
-    if deadline(rollout).is_some() && get(&rollout.status, PROGRESSING).is_none() {
+    let is_stale = |condition: &DeploymentCondition| {
+        let own = format!("ReplicaSet {name:?}");
+        condition.reason.as_deref() == Some(TIMED_OUT)
+            && condition.message.as_ref().is_some_and(|message| !message.starts_with(&own))
+    };
+    if deadline(rollout).is_some() && get(&rollout.status, PROGRESSING).is_none_or(is_stale) {
         let message = format!("Found new replica set {name:?}");
         let says = progressing("True", "FoundNewReplicaSet", message);
         set(&mut rollout.status, says, rollout.inputs.now);
@@ -142,7 +148,9 @@ pub(super) fn settle(rollout: &mut Rollout<'_>, progress: Progress) -> Option<Ti
     let current = get(&rollout.status, PROGRESSING).filter(|_| !paused)?;
     match current.reason.as_deref() {
         Some(AVAILABLE | TIMED_OUT) => None,
-        _ => expiry(current, deadline(rollout)?, rollout.inputs),
+        // The deadline of a Deployment that waits may have passed without a timeout.
+        _ => expiry(current, deadline(rollout)?, rollout.inputs)
+            .filter(|at| *at > rollout.inputs.now),
     }
 }
 

@@ -63,8 +63,9 @@ impl RandomRun {
 
     /// Leaves files from which a healthy commit can be made, whatever was reverted.
     pub(super) fn end_stateful(&mut self) {
-        self.perform("try remove migrate-job.yaml".to_owned());
-        self.perform(self.grown_claim());
+        for file in ["migrate-job.yaml", "orders.yaml", "orders-claim.yaml"] {
+            self.perform(format!("try remove {file}"));
+        }
     }
 
     /// A claim that is larger with each commit, so that no revert can restore its size.
