@@ -33,8 +33,15 @@ const PARTITION_SEEDS: u64 = if cfg!(debug_assertions) { 3 } else { 40 };
 
 /// The planted faults that the first few seeds find. `MAINSTAY_FAULTS=all` (`tests/run faults`)
 /// looks for all faults, and the name of one for that one.
-const QUICK: [Defect; 4] =
-    [Defect::ForgottenRequest, Defect::SnapshotGap, Defect::WatchGap, Defect::UnseenOutage];
+const QUICK: [Defect; 7] = [
+    Defect::ForgottenRequest,
+    Defect::SnapshotGap,
+    Defect::WatchGap,
+    Defect::SecondRevert,
+    Defect::ApprovedRollback,
+    Defect::WholeRollback,
+    Defect::UnseenOutage,
+];
 
 /// Most seeds that one planted fault may take: three minutes in an optimised build.
 const FAULT_SEEDS_MAX: u64 = 1_500;
