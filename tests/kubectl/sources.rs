@@ -352,7 +352,8 @@ fn a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed() {
     team.world.pushes("team.yaml", &hold);
     let third = team.pushes("one.yaml", &(map("one", "team", "third") + &stuck("team")));
     releases();
-    team.world.until("it is held", || status_text().contains("or push a fix"));
+    let advice = format!("revert {} or push a fix", &third[..7]);
+    team.world.until("it is held", || status_text().contains(&advice));
     assert_eq!(value(), "first");
     let branches = team.git(&["for-each-ref", "--format=%(refname)", "refs/heads/mainstay/revert"]);
     assert!(!branches.contains(&third), "{branches}");
