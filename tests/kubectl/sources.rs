@@ -354,7 +354,10 @@ fn a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed() {
     releases();
     let advice = format!("revert {} or push a fix", &third[..7]);
     team.world.until("it is held", || status_text().contains(&advice));
-    assert_eq!(value(), "first");
+    // The earlier commit added the failed workload; this one changed only the ConfigMap.
+    let workloads = || team.get(0, &["deploy", "-n", "team", "-o", "name"]);
+    team.world.until("the failed workload is removed", || workloads().is_empty());
+    assert_eq!(value(), "third");
     let branches = team.git(&["for-each-ref", "--format=%(refname)", "refs/heads/mainstay/revert"]);
     assert!(!branches.contains(&third), "{branches}");
 }
