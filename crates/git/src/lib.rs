@@ -15,8 +15,7 @@
 //! effect. (The exception is the work tree of a person, which [`Desk`] reads in that person's
 //! process.) This room never decides the meaning of a file. It never starts a process except `gpg`
 //! (for OpenPGP signatures, when keys for them are configured). It changes the desired branch only
-//! in [`Mirror::revert`], [`Mirror::restore`], [`Mirror::undo`], [`Mirror::promote`],
-//! [`Mirror::change`] and [`Mirror::begin`].
+//! in [`Mirror::deliver`], [`Mirror::promote`], [`Mirror::approve`] and [`Mirror::begin`].
 #![expect(
     clippy::disallowed_methods,
     reason = "shell: deadlines of network calls, files of the mirror"
