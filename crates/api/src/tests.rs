@@ -47,6 +47,7 @@ pub(super) struct Fake {
     pub(super) token_key: TokenKey,
     /// The agent of every node; without one, each answer is the same text.
     agent: Option<Router>,
+    is_behind: bool,
 }
 
 impl Fake {
@@ -63,7 +64,24 @@ impl Fake {
         let writes = Writes::Refuse;
         let uncommitted = Mutex::default();
         let (broken, agent) = (None, None);
-        Self { views, requests, broken, state, drawn, writes, uncommitted, audit, token_key, agent }
+        Self {
+            views,
+            requests,
+            broken,
+            state,
+            drawn,
+            writes,
+            uncommitted,
+            audit,
+            token_key,
+            agent,
+            is_behind: false,
+        }
+    }
+
+    /// A backend that cannot confirm that its state is the newest.
+    pub(super) fn behind(cluster: &Cluster) -> Arc<Self> {
+        Arc::new(Self { is_behind: true, ..Self::of(cluster) })
     }
 
     /// A backend whose nodes have this agent.
@@ -307,7 +325,8 @@ impl Backend for Fake {
         std::future::ready(Ok(self.apply(commands))).boxed()
     }
     fn barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        std::future::ready(Ok(())).boxed()
+        let failure = self.is_behind.then(|| Failure::unavailable("behind the leader"));
+        std::future::ready(failure.map_or(Ok(()), Err)).boxed()
     }
     fn writes(&self) -> Writes {
         self.writes

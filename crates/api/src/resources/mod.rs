@@ -117,6 +117,17 @@ impl Ask {
     fn takes_any(&self) -> bool {
         self.query.get("resourceVersion") == Some("0")
     }
+
+    /// The answer when this server cannot confirm that its state is the newest. After any error but
+    /// 429, client-go does not resume a watch: it lists again, and skips the changes in between.
+    fn unconfirmed(&self, failure: Failure) -> Failure {
+        let has_version = self.query.get("resourceVersion").is_some_and(|v| !v.is_empty());
+        if self.verb == "watch" && has_version {
+            Failure::too_many(failure.message)
+        } else {
+            failure
+        }
+    }
 }
 
 /// Whether a request is for a resource that [`serve`] answers.
@@ -162,7 +173,7 @@ async fn answer(api: &Api, parts: Parts, body: Body) -> Result<Response, Failure
     let opener = answer::Opener(api.backend.clone());
     let ask = Ask { user, verb, resource, info, api_version, query, headers, body, opener };
     if !ask.takes_any() {
-        api.backend.barrier().await?;
+        api.backend.barrier().await.map_err(|failure| ask.unconfirmed(failure))?;
     }
     let answer = dispatch(api, &ask).await;
     let Some(warning) = ask.info.deprecation(&ask.api_version) else { return answer };

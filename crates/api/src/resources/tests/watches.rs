@@ -23,6 +23,18 @@ async fn a_watch_tells_what_is_there_and_then_what_changes() {
 }
 
 #[tokio::test]
+async fn a_server_that_is_behind_asks_for_another_attempt_to_resume_a_watch() {
+    let backend = Fake::behind(&Cluster::empty());
+    let get =
+        async |query: &str| answer(&backend, "GET", &format!("{MAPS}?{query}"), &Value::Null).await;
+    let resumed = get("watch=1&resourceVersion=7").await;
+    assert_eq!(resumed.status(), 429);
+    assert_eq!(resumed.headers()[header::RETRY_AFTER], "1");
+    assert_eq!(get("watch=1").await.status(), 503);
+    assert_eq!(get("resourceVersion=7").await.status(), 503);
+}
+
+#[tokio::test]
 async fn a_selector_makes_objects_appear_and_disappear() {
     let backend = demo();
     let target = format!("{MAPS}?watch=1&labelSelector=app%3Dweb");
