@@ -1,6 +1,9 @@
 //! Notices changes of a repository on this machine.
 
-use std::path::{Path, PathBuf};
+use std::{
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 use notify::{Event, RecursiveMode, Watcher};
 use tokio::sync::mpsc;
@@ -10,6 +13,8 @@ use super::error::{Error, Result};
 /// Watches a local repository until it is dropped.
 pub struct Watch {
     moved: mpsc::Receiver<()>,
+    dir: PathBuf,
+    inode: Option<u64>,
     _watcher: notify::RecommendedWatcher,
 }
 
@@ -21,6 +26,7 @@ impl Watch {
     /// seen, so the caller must still poll.
     pub fn start(path: &Path, reference: Option<&str>) -> Result<Self> {
         let dir = git_dir(path)?;
+        let inode = inode_of(&dir);
         let refs = dir.join("refs");
         let wanted = reference.map(|name| dir.join(name));
         let (tell, moved) = mpsc::channel(1);
@@ -41,13 +47,22 @@ impl Watch {
             |path: &Path, mode| watcher.watch(path, mode).map_err(|cause| watching(path, &cause));
         add(&refs, RecursiveMode::Recursive)?;
         add(&dir, RecursiveMode::NonRecursive)?;
-        Ok(Self { moved, _watcher: watcher })
+        Ok(Self { moved, dir, inode, _watcher: watcher })
+    }
+
+    /// Whether the repository was moved away or replaced, so that this watch misses its changes.
+    pub fn is_stale(&self) -> bool {
+        inode_of(&self.dir) != self.inode
     }
 
     /// Waits until a ref moved; several moves may give one answer. `None` when the watch has ended.
     pub async fn moved(&mut self) -> Option<()> {
         self.moved.recv().await
     }
+}
+
+fn inode_of(dir: &Path) -> Option<u64> {
+    dir.metadata().ok().map(|metadata| metadata.ino())
 }
 
 fn git_dir(path: &Path) -> Result<PathBuf> {

@@ -41,13 +41,16 @@ impl SourceImporter {
     async fn follow(&self, stop: &CancellationToken) {
         let top = self.top();
         let (mut views, mut roles) = (top.store.views(), top.store.roles());
-        let (mut watch, nudge) = (top.watch(top.mirror.followed().as_deref()), top.nudge());
+        let (mut watch, nudge) = (None, top.nudge());
+        let followed = top.mirror.followed();
+        top.renew_watch(&mut watch, followed.as_deref());
         let mut follower = Follower::new(&top.name);
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let leads = self.leads();
             let wake_at = if leads {
                 if let Some(work) = follower.next(&view, clock::now()) {
+                    top.renew_watch(&mut watch, followed.as_deref());
                     self.look(&mut follower, work).await;
                     continue;
                 }

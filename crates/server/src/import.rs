@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use git::{Keys, Mirror};
+use git::{Keys, Mirror, watch::Watch};
 use kinds::{Commit, GitSourceSpec};
 use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
 use model::{CommitId, CommitName, Problem, Timestamp};
@@ -196,15 +196,13 @@ impl Importer {
         }
     }
 
-    /// Watches a ref of a remote on this machine, or all its refs.
-    pub(super) fn watch(&self, reference: Option<&str>) -> Option<git::watch::Watch> {
-        let path = self.mirror.remote().local_path()?;
-        match git::watch::Watch::start(&path, reference) {
-            Ok(watch) => Some(watch),
-            Err(error) => {
-                tracing::warn!(event = "no watch, polling only", %error);
-                None
-            }
+    /// Watches a ref of a remote on this machine, or all its refs, unless `watch` does so already.
+    /// The repository may have been absent or replaced.
+    pub(super) fn renew_watch(&self, watch: &mut Option<Watch>, reference: Option<&str>) {
+        let Some(path) = self.mirror.remote().local_path() else { return };
+        if watch.as_ref().is_none_or(Watch::is_stale) {
+            let failed = |error: &_| tracing::warn!(event = "no watch, polling only", %error);
+            *watch = Watch::start(&path, reference).inspect_err(failed).ok();
         }
     }
 

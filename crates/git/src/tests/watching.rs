@@ -37,6 +37,17 @@ async fn notify_sees_a_push_to_the_wanted_branch_only() {
 }
 
 #[test]
+fn a_watch_is_stale_when_its_repository_is_replaced() {
+    let world = World::new();
+    let watch = Watch::start(&world.origin(), None).unwrap();
+    assert!(!watch.is_stale());
+    std::fs::rename(world.origin(), world.dir.path().join("away.git")).unwrap();
+    assert!(watch.is_stale());
+    embedded::init(&world.origin()).unwrap();
+    assert!(watch.is_stale());
+}
+
+#[test]
 fn an_embedded_repository_takes_pushes_and_is_made_once() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
