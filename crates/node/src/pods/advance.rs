@@ -22,7 +22,7 @@ use crate::{
     next_step,
     probe::Kind,
     registry,
-    restart::{RestartPolicy, whole_pod_since},
+    restart::whole_pod_since,
     seen::{Image, State, Stopping},
     status,
 };
@@ -140,9 +140,9 @@ impl Pods {
         let before = pod.status.as_ref().map(lists).unwrap_or_default();
         for status in lists(&new) {
             let before = before.iter().find(|b| b.name == status.name);
-            let for_good = want.restart == RestartPolicy::Never && want.wanted != Goal::Gone;
-            if for_good && has_crashed(&status) && !before.is_some_and(has_crashed) {
-                // No other event shows the end of a container that is not restarted.
+            let is_first_run = status.restart_count == 0 && want.wanted != Goal::Gone;
+            if is_first_run && has_crashed(&status) && !before.is_some_and(has_crashed) {
+                // Later crashes are reported with their back-off; the first one has none.
                 events.extend(last_lines(want, &pod.found, &status.name).map(|t| ("Crashed", t)));
             }
             let before = before.and_then(waiting);
