@@ -98,10 +98,13 @@ pub fn approval(trailers: &[(String, String)]) -> Result<(), String> {
 /// The advice to add the trailer, or to correct a trailer that approves nothing.
 fn ask(trailers: &[(String, String)]) -> String {
     match answers(trailers).next() {
-        None => format!("add the trailer \"{TRAILER}: yes\" to the commit message if it is meant"),
+        None => format!(
+            "if that is intended, add the trailer \"{TRAILER}: yes\" to the commit message, or run \
+             `mainstay approve` after the push"
+        ),
         Some(answer) => format!(
             "the trailer says \"{TRAILER}: {answer}\", which approves nothing; write \
-             \"{TRAILER}: yes\" in the commit message if it is meant"
+             \"{TRAILER}: yes\" in the commit message if the deletion is intended"
         ),
     }
 }

@@ -588,7 +588,7 @@ fn pruning_asks_before_it_takes_much() {
     ];
     expect![[r#"
         Pod/a/3 ConfigMap/a/2
-        refused: the commit deletes Namespace a and all it holds: add the trailer "Prune-Approved: yes" to the commit message if it is meant
+        refused: the commit deletes Namespace a and all it holds: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
         Pod/a/3 ConfigMap/a/2 Namespace//a
         refused: the commit holds no object, and 4 are live: an empty tree never deletes; check branch and path, or delete the objects one by one
         refused: the commit holds no object, and 4 are live: an empty tree never deletes; check branch and path, or delete the objects one by one"#]].assert_eq(&all.join("\n"));
@@ -608,7 +608,7 @@ fn pruning_is_approved_in_a_persons_words() {
         assert!(guard(answer).is_err(), "{answer}");
     }
     let refused = guard("maybe").unwrap_err().to_string();
-    expect![[r#"the commit deletes Namespace b and all it holds: the trailer says "Prune-Approved: maybe", which approves nothing; write "Prune-Approved: yes" in the commit message if it is meant"#]]
+    expect![[r#"the commit deletes Namespace b and all it holds: the trailer says "Prune-Approved: maybe", which approves nothing; write "Prune-Approved: yes" in the commit message if the deletion is intended"#]]
         .assert_eq(&refused);
 }
 

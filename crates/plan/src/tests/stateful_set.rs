@@ -5,16 +5,16 @@ use k8s_openapi::api::{
     apps::v1::{ControllerRevision, StatefulSet},
     core::v1::{PersistentVolumeClaim, Pod, PodStatus},
 };
-use kinds::CommitState;
+use kinds::{CommitState, UnpushedCommit};
 use proptest::{prelude::*, test_runner::Config};
 use serde_json::{Value, json};
 use state::MAIN_SOURCE;
 
 use super::{
-    guest::{problems, saying},
+    guest::{problems, saying, take},
     world::{World, deployment, pod},
 };
-use crate::pods;
+use crate::{delivery::unpushed, pods, workloads::autoscaler};
 
 fn set(replicas: i32, image: &str, spec: Value) -> Value {
     let mut value = deployment("db", replicas, image, json!({ "serviceName": "db" }));
@@ -312,6 +312,60 @@ fn claims_go_with_their_number_or_their_set_when_asked_to() {
     assert_eq!(claims(&world), Vec::<String>::new());
 }
 
+#[test]
+fn an_autoscaler_deletes_no_claim() {
+    let mut world = world();
+    world.put(with_claims(3, json!({ "whenScaled": "Delete" })));
+    world.put(json!({
+        "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        "metadata": { "name": "db", "namespace": "default" },
+        "spec": { "maxReplicas": 2, "scaleTargetRef": {
+            "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db" } },
+    }));
+    roll(&mut world);
+    let (figures, mut memories) = Default::default();
+    let commands = autoscaler::scale(world.view(), &figures, &mut memories, world.now);
+    world.done(commands);
+    roll(&mut world);
+    assert_eq!((running(&world).len(), claims(&world).len()), (2, 3));
+    expect![[r#"
+        [
+            "claim data-db-2 is retained despite whenScaled: Delete, because an autoscaler never deletes data; delete it with kubectl if its data are not needed",
+        ]
+    "#]].assert_debug_eq(&world.messages("ClaimRetained"));
+    world.edit::<StatefulSet>("db", |set| set["spec"]["replicas"] = 0.into());
+    roll(&mut world);
+    assert_eq!(claims(&world), ["data-db-2"], "only a person sets zero");
+}
+
+/// Git may still win over such a commit, and the pods would return without their data.
+#[test]
+fn a_commit_that_is_not_pushed_deletes_no_claim() {
+    let mut world = world();
+    let commit = |world: &World, digit: char, replicas: i32| {
+        let text = with_claims(replicas, json!({ "whenScaled": "Delete" })).to_string();
+        saying(world, MAIN_SOURCE, digit, &[("db.yaml", &text)], &[("Prune-Approved", "yes")])
+    };
+    let first = commit(&world, 'a', 3);
+    take(&mut world, &first);
+    roll(&mut world);
+    let mut unpushed = commit(&world, 'b', 2);
+    let entry = UnpushedCommit { id: unpushed.commit.to_string(), ..UnpushedCommit::default() };
+    unpushed.unpushed = unpushed::extended(world.view(), MAIN_SOURCE, &first.commit, entry);
+    take(&mut world, &unpushed);
+    roll(&mut world);
+    assert_eq!((running(&world).len(), claims(&world).len()), (2, 3));
+    expect![[r#"
+        [
+            "claim data-db-2 is retained despite whenScaled: Delete, because no data are deleted while commits are not pushed; delete it with kubectl if its data are not needed",
+        ]
+    "#]].assert_debug_eq(&world.messages("ClaimRetained"));
+    let pushed = commit(&world, 'c', 1);
+    take(&mut world, &pushed);
+    roll(&mut world);
+    assert_eq!(claims(&world), ["data-db-0", "data-db-2"]);
+}
+
 /// Who commits a smaller number is asked before data are deleted, as for a claim of its own.
 #[test]
 fn a_commit_that_scales_data_away_needs_an_approval() {
@@ -330,10 +384,10 @@ fn a_commit_that_scales_data_away_needs_an_approval() {
         problems(&saying(world, MAIN_SOURCE, 'b', &files, trailers))
     };
     expect![[r#"
-        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-1, 2 more like it and all they hold (whenScaled: Delete): add the trailer "Prune-Approved: yes" to the commit message if it is meant
+        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-1, 2 more like it and all they hold (whenScaled: Delete): if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
     "#]].assert_eq(&judged(&world, with(1, "Delete"), &[]));
     expect![[r#"
-        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-3 and all it holds (whenScaled: Delete): add the trailer "Prune-Approved: yes" to the commit message if it is meant
+        db.yaml:1: spec.replicas: the commit deletes PersistentVolumeClaim default/data-db-3 and all it holds (whenScaled: Delete): if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push
     "#]].assert_eq(&judged(&world, with(3, "Delete"), &[]));
     let approved = [("Prune-Approved", "yes")];
     assert_eq!(judged(&world, with(1, "Delete"), &approved), "");

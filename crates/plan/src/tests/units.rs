@@ -289,7 +289,7 @@ fn folders_that_go_take_what_their_units_hold_as_the_guard_lets_them() {
         &["c"],
         &all,
         expect![[r#"
-            the commit deletes 8 of 10 objects, more than 50 %: add the trailer "Prune-Approved: yes" to the commit message if it is meant (the folders of team-a, team-b are gone)
+            the commit deletes 8 of 10 objects, more than 50 %: if that is intended, add the trailer "Prune-Approved: yes" to the commit message, or run `mainstay approve` after the push (the folders of team-a, team-b are gone)
         "#]],
     );
     check_prune(json!({}), Some("yes"), &["c"], &all[2..], expect![""]);

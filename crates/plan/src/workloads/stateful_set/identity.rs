@@ -13,6 +13,7 @@ use k8s_openapi::{
 };
 use model::Object;
 
+use super::retention::Retention;
 use crate::workloads::{offspring::pod_of, revisions::REVISION_LABEL};
 
 const NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
@@ -100,54 +101,6 @@ pub(crate) fn claims(
         }
     });
     made.collect()
-}
-
-/// Whether claims are deleted: with the set, and with the pods that scaling removes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Retention {
-    delete_with_set: bool,
-    delete_when_scaled: bool,
-}
-
-impl Retention {
-    pub(super) fn of(set: &StatefulSet) -> Self {
-        let policy = set.spec.persistent_volume_claim_retention_policy.as_ref();
-        let deletes = |policy: Option<&str>| policy == Some("Delete");
-        Self {
-            delete_with_set: deletes(policy.and_then(|p| p.when_deleted.as_deref())),
-            delete_when_scaled: deletes(policy.and_then(|p| p.when_scaled.as_deref())),
-        }
-    }
-
-    /// Whether the claims of pods that scaling removes are deleted.
-    pub(super) fn deletes_when_scaled(self) -> bool {
-        self.delete_when_scaled
-    }
-
-    /// The owner with which the claims of a remaining pod are deleted.
-    pub(super) fn in_use(self, set: &Object) -> Option<OwnerReference> {
-        self.delete_with_set.then(|| reference(set))
-    }
-
-    /// The owner with which the claims of a pod that scaling removes are deleted.
-    pub(super) fn scaled_away(self, set: &Object, pod: &Object) -> Option<OwnerReference> {
-        match self.delete_when_scaled {
-            true => Some(reference(pod)),
-            false => self.in_use(set),
-        }
-    }
-}
-
-/// A reference to an owner that is not a controller: the claim is only deleted with it.
-fn reference(owner: &Object) -> OwnerReference {
-    OwnerReference {
-        api_version: owner.api_version().to_owned(),
-        kind: owner.key().kind.kind.to_string(),
-        name: owner.key().name.to_string(),
-        uid: owner.uid().to_owned(),
-        controller: None,
-        block_owner_deletion: None,
-    }
 }
 
 /// The claim with this owner instead of its set or pod; `None` when the claim already has this

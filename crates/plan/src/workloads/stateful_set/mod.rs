@@ -25,7 +25,8 @@ use state::{Change, NewEvent, View};
 
 pub(crate) use self::identity::may_claim;
 use self::{
-    identity::{Retention, ordinal_of},
+    identity::ordinal_of,
+    retention::{Exemption, Retention},
     step::{Deed, Member, Rules, Update},
 };
 use super::{
@@ -39,6 +40,7 @@ use crate::{Controller, Inputs, Plan, batch::Batch, condition::WAITING, order, p
 
 mod growth;
 pub(crate) mod identity;
+mod retention;
 mod step;
 
 const NAME: &str = "statefulset-controller";
@@ -128,7 +130,8 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     };
     let wake_at = match revisions::sync(view, &owner, &mut batch) {
         Some(revisions) => {
-            let mut step = Step { view, object, set, revisions, batch: &mut batch };
+            let exemption = Exemption::of(view, object, set);
+            let mut step = Step { view, object, set, exemption, revisions, batch: &mut batch };
             step.take(&mut status, inputs)
         }
         None => {
@@ -147,6 +150,7 @@ struct Step<'a, 'b> {
     view: &'a View,
     object: &'a Object,
     set: &'a StatefulSet,
+    exemption: Option<Exemption>,
     revisions: Revisions<'a>,
     batch: &'b mut Batch,
 }
@@ -271,6 +275,9 @@ impl<'a> Step<'a, '_> {
                     let text = format!("delete Pod {name} in StatefulSet {set} successful");
                     self.batch.event(self.object, NAME, "SuccessfulDelete", text);
                     self.batch.delete(member.object);
+                    if !rules.ordinals().contains(&ordinal) {
+                        self.report_retained_claims(ordinal);
+                    }
                     continue;
                 }
             };
@@ -364,7 +371,7 @@ impl<'a> Step<'a, '_> {
     /// Sets the size of each claim, and the owner with which it is deleted: the set, its pod, or
     /// none.
     fn keep_claims(&mut self, rules: &Rules<'_>, members: &BTreeMap<i32, Member<'_>>) {
-        let retention = Retention::of(self.set);
+        let retention = Retention::of(self.set).unless(self.exemption);
         for (ordinal, member) in members {
             if self.batch.is_full() {
                 break;
@@ -385,6 +392,20 @@ impl<'a> Step<'a, '_> {
                     self.batch.update(live, &next);
                 }
             }
+        }
+    }
+
+    /// Records that the claims of a pod that scaling removes stay, against the set's policy.
+    fn report_retained_claims(&mut self, ordinal: i32) {
+        let Some(exemption) = self.exemption else { return };
+        for template in identity::claims(self.object, self.set, ordinal) {
+            let Some(claim) = self.live_claim(&template) else { continue };
+            let text = format!(
+                "claim {} is retained despite whenScaled: Delete, because {exemption}; delete it \
+                 with kubectl if its data are not needed",
+                claim.key().name
+            );
+            self.batch.event(self.object, NAME, "ClaimRetained", text);
         }
     }
 
