@@ -36,6 +36,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The source {{ $labels.source }} does not answer; the cluster goes on with the last good commit"
+      - alert: MainstayCommitsNotPushed
+        expr: max by (source) (mainstay_source_unpushed_commits) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The source {{ $labels.source }} runs commits that are not on its branch"
+          description: "A cluster that is rebuilt from the clone would lack them. `mainstay status` says why they are not pushed."
       - alert: MainstayNoLeader
         expr: sum(mainstay_raft_leader) == 0
         for: 30s

@@ -87,6 +87,17 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="MainstaySourceNotReady",alertstate="firing",severity="warning",source="main"}'
             value: 1
+  - name: MainstayCommitsNotPushed
+    interval: 1m
+    input_series:
+      - { series: 'mainstay_source_unpushed_commits{source="main"}', values: 0x4 2x20 }
+    promql_expr_test:
+      - { eval_time: 19m, expr: 'ALERTS{alertname="MainstayCommitsNotPushed",alertstate="firing"}' }
+      - eval_time: 20m
+        expr: 'ALERTS{alertname="MainstayCommitsNotPushed",alertstate="firing"}'
+        exp_samples:
+          - labels: 'ALERTS{alertname="MainstayCommitsNotPushed",alertstate="firing",severity="warning",source="main"}'
+            value: 1
   - name: MainstayNoLeader
     interval: 1m
     input_series:

@@ -818,6 +818,13 @@ pub const METRICS: &[Metric] = &[
         "Looks at the remote, in fetches",
     ),
     of(State, Gauge, "mainstay_source_ready", &["source"], "Whether the remote answers, 0 or 1"),
+    of(
+        State,
+        Gauge,
+        "mainstay_source_unpushed_commits",
+        &["source"],
+        "Commits that are applied and not on the branch yet, in commits",
+    ),
     of(State, Gauge, "mainstay_state_bytes", &[], "The size of all objects, in bytes"),
     of(
         Server,

@@ -140,6 +140,12 @@ fn commits(view: &View, now: Timestamp, out: &mut Vec<Sample>) {
     out.push(Sample::new("mainstay_export_lag_revisions", &[], number(lag)));
     let waiting = view.outbox().count() as u64;
     out.push(Sample::new("mainstay_export_outbox_items", &[], number(waiting)));
+    for (source, head) in view.heads() {
+        let head = view.commit_of(source, &head.commit);
+        let unpushed = head.and_then(|head| head.status.unpushed.as_ref());
+        let count = number(unpushed.map_or(0, |unpushed| unpushed.commits.len() as u64));
+        out.push(Sample::new("mainstay_source_unpushed_commits", &[source], count));
+    }
     // Units have no remote of their own: their source shows whether the remote answers.
     let sources = view.list::<GitSource>(None).filter(|(_, source)| source.parent().is_none());
     for (object, source) in sources {

@@ -686,6 +686,7 @@ fn samples_follow_the_list_and_no_series_comes_twice() {
     assert_eq!(of("mainstay_divergence_commits"), ["=1"]);
     assert_eq!(of("mainstay_commit_problems"), ["=1"]);
     assert_eq!(of("mainstay_source_ready"), ["main=1"]);
+    assert_eq!(of("mainstay_source_unpushed_commits"), ["main=0"]);
     assert_eq!(of("mainstay_commit_lag_seconds"), ["seen=2", "admitted=0.4", "healthy=12.3"]);
     assert_eq!(
         of("kube_node_status_allocatable"),
