@@ -3,7 +3,7 @@
 
 use crate::{
     api::talk::CheckLine,
-    model::{MAIN_SOURCE, text::count_of},
+    model::{MAIN_SOURCE, Problem, text::count_of},
     report::{
         ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts, Member, MoveLine,
         ObstacleLine, RebalanceReport, SecurityLine, WaitOutcome, WaitReport, WhyStep, amounts,
@@ -68,7 +68,8 @@ pub(super) fn status(status: &ClusterStatus) -> String {
         }
         _ => "no commit was admitted yet\n".to_owned(),
     };
-    status.problems.iter().for_each(|problem| text += &format!("  {problem}\n"));
+    let problems = further_problems(&status.message, &status.problems);
+    problems.iter().for_each(|problem| text += &format!("  {problem}\n"));
     status.warnings.iter().for_each(|problem| text += &format!("  warning: {problem}\n"));
     if let Some(running) = &status.running
         && Some(&running.commit) != status.commit.as_ref()
@@ -282,9 +283,18 @@ pub(super) fn wait(report: &WaitReport) -> String {
 /// The reason why a wait did not end with a healthy commit.
 pub(super) fn why_not(report: &WaitReport) -> String {
     let mut text = report.message.clone();
-    report.problems.iter().for_each(|problem| text += &format!("\n  {problem}"));
+    let problems = further_problems(&report.message, &report.problems);
+    problems.iter().for_each(|problem| text += &format!("\n  {problem}"));
     report.waiting.iter().for_each(|line| text += &format!("\n  {line}"));
     text
+}
+
+/// The problems to list below a message: none if the message ends with the only one.
+fn further_problems<'a>(message: &str, problems: &'a [Problem]) -> &'a [Problem] {
+    match problems {
+        [only] if message.ends_with(&only.to_string()) => &[],
+        all => all,
+    }
 }
 
 /// The files of other programs, which are not read, in one line.

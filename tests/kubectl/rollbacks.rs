@@ -100,6 +100,34 @@ fn a_rollback_shows_its_target_first_and_says_when_there_is_nothing_to_do() {
 }
 
 #[test]
+fn the_preview_of_a_rollback_warns_of_its_risks() {
+    if kubectls("the_preview_of_a_rollback_warns_of_its_risks").is_empty() {
+        return;
+    }
+    let world = World::up(1);
+    let database = |replicas: u32, image: &str| {
+        let volumes = "      volumes: [{name: data, persistentVolumeClaim: {claimName: orders}}]\n";
+        format!("{CLAIM}---\n{}{volumes}", deployment("db", replicas, image))
+    };
+    let first = world.rolls_out("db.yaml", &database(0, "db:1"));
+    world.rolls_out("db.yaml", &database(0, "db:2"));
+    world.kubectl(0, "kubectl", &["rollout", "restart", "deployment/db"]).unwrap();
+    let (_, preview) = world.run(&["rollback", "--dry-run"]);
+    let hint = format!("only operational writes; `mainstay rollback {}`", &first[..7]);
+    assert!(preview.contains(&hint) && !preview.contains("converted"), "{preview}");
+    let (_, preview) = world.run(&["rollback", "--dry-run", &first]);
+    assert!(preview.contains("db would run an earlier image"), "{preview}");
+    assert!(!preview.contains("operational") && !preview.contains("failed"), "{preview}");
+
+    world.pushes("web.yaml", &deployment("web", 1, "web:1"));
+    let failed = world.tip();
+    assert!(!world.rollout(&failed));
+    world.until("the revert is pushed", || world.tip() != failed);
+    let (_, preview) = world.run(&["rollback", "--dry-run", &failed]);
+    assert!(preview.contains(&format!("the target {} failed", &failed[..7])), "{preview}");
+}
+
+#[test]
 fn a_failed_rollout_loses_only_its_own_changes_and_no_claim() {
     if kubectls("a_failed_rollout_loses_only_its_own_changes_and_no_claim").is_empty() {
         return;

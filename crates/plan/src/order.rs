@@ -69,6 +69,13 @@ pub(super) fn hold_back(view: &View, object: &Object) -> Option<String> {
     hold_in_phase(view, object.key(), &order(object), &rollout)
 }
 
+/// Whether the last change of an object was an operational write, which waits for no hook.
+pub(super) fn is_from_operation(view: &View, object: &Object) -> bool {
+    let origin = view.origin(object.key());
+    let commit = origin.and_then(|origin| view.commit_of(&origin.source, &origin.commit));
+    commit.is_some_and(rollout::is_operation)
+}
+
 /// The commit that created a hook.
 pub(super) fn made_by<'a>(view: &'a View, hook: &Object) -> Option<&'a Commit> {
     let source = &view.origin(hook.key())?.source;

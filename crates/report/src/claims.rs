@@ -15,8 +15,8 @@ pub struct ClaimLine {
     pub namespace: String,
     /// The name of the claim.
     pub claim: String,
-    /// `Bound`, `Pending` or `Lost`; or `Left`: data without a claim, which a new claim of this
-    /// name gets back; or `Deleted`: data in the trash of their node.
+    /// `Bound`, `Pending`, `Lost` or `Terminating`; or `Left`: data without a claim, which a new
+    /// claim of this name gets back; or `Deleted`: data in the trash of their node.
     pub phase: String,
     /// The size of the claim's volume, or the requested size while there is no volume.
     #[serde(skip_serializing_if = "String::is_empty", default)]
@@ -69,6 +69,9 @@ pub fn claims(view: &View) -> Vec<ClaimLine> {
     let mut lines = Vec::new();
     for (object, claim) in view.list::<PersistentVolumeClaim>(None) {
         let mut line = line(object.key(), claim);
+        if object.is_terminating() {
+            "Terminating".clone_into(&mut line.phase);
+        }
         let volume = view.get::<PersistentVolume>("", &line.volume);
         let csi = volume.and_then(|volume| volume.spec.as_ref()?.csi.as_ref());
         if let Some(csi) = csi.filter(|csi| csi.driver == LOCAL_DRIVER) {

@@ -1,9 +1,10 @@
 //! What the reports say of objects that are not healthy.
 
 use expect_test::expect;
-use fixture::{Cluster, SECOND, START, desired, key, unscheduled_status};
-use model::{CommitId, Object, Revision, Timestamp};
+use fixture::{Cluster, FIRST, SECOND, START, desired, key, unscheduled_status};
+use model::{CommitId, CommitName, Object, Revision, Timestamp};
 use serde_json::{Value, json};
+use state::{Command, MAIN_SOURCE, Op};
 
 use super::*;
 
@@ -104,6 +105,33 @@ fn a_workload_that_is_down_comes_first_even_after_a_rejected_commit() {
     assert!(file.contains("\nstate: Unschedulable\n"), "{file}");
     let steps = why(view, &key("Service/shop/web"), &|_| Vec::new()).unwrap();
     assert_eq!(steps[0].says, "0/1 NoEndpoints: no ready pod matches its selector app=web");
+}
+
+#[test]
+fn a_wait_does_not_succeed_while_a_workload_of_a_healthy_commit_is_down() {
+    let mut cluster = cluster();
+    let commit = CommitName::new(MAIN_SOURCE, &CommitId::parse(FIRST).unwrap());
+    assert_eq!(wait_on(cluster.state.view(), &commit, false).outcome, WaitOutcome::Healthy);
+    let mut web = cluster.state.view().object(&key("Deployment.apps/shop/web")).unwrap().value();
+    (web["status"]["readyReplicas"], web["status"]["availableReplicas"]) = (0.into(), 0.into());
+    web["status"]["conditions"][0]["status"] = "False".into();
+    cluster.put(&web);
+    cluster.pod("web-1", "web-1-2", None, unscheduled_status());
+    let report = wait_on(cluster.state.view(), &commit, false);
+    assert_eq!(report.outcome, WaitOutcome::Pending);
+    assert!(report.message.starts_with("Deployment shop/web is down (0/2)"), "{}", report.message);
+}
+
+#[test]
+fn a_claim_that_is_being_deleted_is_listed_as_terminating() {
+    let mut cluster = cluster();
+    let mut data = claim();
+    data["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
+    cluster.put(&data);
+    assert_eq!(claims(cluster.state.view())[0].phase, "Bound");
+    let key = key("PersistentVolumeClaim/shop/data");
+    cluster.run(Command::Write(vec![Op::Delete { key, uid: String::new(), grace_seconds: None }]));
+    assert_eq!(claims(cluster.state.view())[0].phase, "Terminating");
 }
 
 #[test]
@@ -294,8 +322,8 @@ fn a_claim_whose_deletion_waits_for_its_pod_is_a_warning() {
     cluster.put(&claim);
     assert_eq!(rollbacks::warnings(cluster.state.view()), []);
     let key = key("PersistentVolumeClaim/shop/data");
-    let delete = state::Op::Delete { key, uid: String::new(), grace_seconds: None };
-    cluster.run(state::Command::Write(vec![delete]));
+    let delete = Op::Delete { key, uid: String::new(), grace_seconds: None };
+    cluster.run(Command::Write(vec![delete]));
     let warnings = rollbacks::warnings(cluster.state.view());
     assert!(warnings[0].message.starts_with("PersistentVolumeClaim shop/data is deleted when"));
 }

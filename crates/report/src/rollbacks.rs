@@ -14,9 +14,11 @@ pub(super) fn warnings(view: &View) -> Vec<Problem> {
         let of =
             if source == MAIN_SOURCE { String::new() } else { format!(" of the source {source}") };
         if let Some(unpushed) = &status.unpushed {
-            for commit in &unpushed.commits {
+            for (index, commit) in unpushed.commits.iter().enumerate() {
                 let (id, subject) = (commit.id.get(..7).unwrap_or_default(), &commit.subject);
-                let why = commit.held.as_ref().unwrap_or(&unpushed.why);
+                // The reason for the first commit holds for all later ones.
+                let shared = Some(&unpushed.why).filter(|_| index == 0);
+                let why = commit.held.as_ref().or(shared).map_or("", String::as_str);
                 let why = if why.is_empty() { String::new() } else { format!(": {why}") };
                 messages.push(format!("{id}{of} ({subject}) is applied and not pushed yet{why}"));
             }

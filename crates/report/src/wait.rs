@@ -12,6 +12,7 @@ use super::{
     cluster::{running_of, short},
     diary::reason_beside,
     history::state_word,
+    unhealthy::{HealthLine, unhealthy},
 };
 
 /// Most lines about objects that are not healthy yet.
@@ -74,11 +75,28 @@ pub fn wait_on(view: &View, commit: &CommitName, follows: bool) -> WaitReport {
             ..WaitReport::default()
         },
     };
+    let is_by_head =
+        || view.head_of(&commit.source).map(|head| head.commit.to_string()) == report.by;
+    if report.outcome == WaitOutcome::Healthy
+        && is_by_head()
+        && let Some(down) = first_down(view, &commit.source)
+    {
+        // The commit is degraded only after a while, unless the workload recovers.
+        (report.outcome, report.message) = (WaitOutcome::Pending, down.sentence());
+    }
     if report.outcome != WaitOutcome::Healthy && head.is_some() {
         report.waiting = unsettled(view, &commit.source);
     }
     report.commit = commit.id.to_string();
     report
+}
+
+/// A workload of a source that is down.
+fn first_down(view: &View, source: &str) -> Option<HealthLine> {
+    let is_own = |object: &Object| {
+        view.origin_in(source, object.key()).is_some() && !view.is_hook(object.key())
+    };
+    unhealthy(view, is_own).into_iter().find(HealthLine::is_down)
 }
 
 /// The state of a wait for the rollout of `commit` alone. `carrier` is the later commit with which
@@ -167,8 +185,8 @@ fn report_of(commit: &Commit, outcome: WaitOutcome) -> WaitReport {
 /// The objects of a source that are not healthy, each with the state of one failing pod.
 fn unsettled(view: &View, source: &str) -> Vec<String> {
     let owned = view.origins_in(source).filter_map(|(key, _)| view.object(key));
-    let ailing = owned.filter(|o| !health(o).settled).take(LINES_MAX);
-    ailing.map(|object| unsettled_line(view, object)).collect()
+    let unsettled = owned.filter(|o| !health(o).settled).take(LINES_MAX);
+    unsettled.map(|object| unsettled_line(view, object)).collect()
 }
 
 fn unsettled_line(view: &View, object: &Object) -> String {

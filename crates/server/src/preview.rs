@@ -102,6 +102,7 @@ pub(super) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     let mut wanted = std::mem::take(&mut candidate.wanted);
     wanted.retain(|desired| !candidate.skips(desired));
     let commit = Some(candidate.commit.to_string());
+    let restored = plan::storage::restoration::claims(view, &candidate);
     let Candidate { problems, mut warnings, deletes, held, .. } = candidate;
     warnings
         .extend(held.map(|hold| Problem { message: freeze::words(&hold), ..Problem::default() }));
@@ -122,7 +123,7 @@ pub(super) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     };
     plan.restarts = names(&found.ended);
     plan.deleted_pods = names(&found.deleted);
-    plan.empty_claims = names(&found.empty_claims);
+    plan.empty_claims = names(&(&found.empty_claims - &restored));
     plan.retained_claims = names(&found.retained_claims);
     let placed = |((key, node), pods): ((Key, _), u64)| PlacedPods {
         object: key.to_string(),
@@ -176,12 +177,13 @@ impl Previewer {
     pub(super) async fn run(mut self, nudge: Arc<Notify>, stop: CancellationToken) {
         let mut roles = self.importer.store.roles();
         let mut views = self.importer.store.views();
-        let mut watch = self.importer.watch(None);
+        let mut watch = None;
         let mut failures = 0;
         loop {
             let head = head(&views.borrow_and_update());
             let mut more = false;
             if self.importer.store.is_leader() {
+                self.importer.renew_watch(&mut watch, None);
                 match self.round().await {
                     Ok(left) => (more, failures) = (left, 0),
                     Err(error) => {

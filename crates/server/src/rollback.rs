@@ -10,7 +10,7 @@ use model::{CommitId, CommitName, Problem};
 use plan::delivery::{
     failure,
     rollback::{self, RevertError, Rollback},
-    unpushed,
+    rollback_preview, unpushed,
 };
 use report::PlanReport;
 use state::{MAIN_SOURCE, View};
@@ -202,7 +202,8 @@ impl Importer {
     ) -> Result<PlanReport, Error> {
         let mut candidate = self.read(commit, view, clock::now(), Scope::Plan).await?;
         candidate.problems = self.problems_of(view, &candidate);
-        candidate.warnings.extend(rollback.left_out.iter().cloned());
+        candidate.warnings.extend(rollback.warnings.iter().chain(&rollback.left_out).cloned());
+        candidate.warnings.extend(rollback_preview::downgrades(view, &candidate.wanted));
         candidate.warnings.extend(rollback.retained.iter().map(|key| Problem {
             message: format!("{key} is removed from Git and retained in the cluster"),
             ..Problem::default()

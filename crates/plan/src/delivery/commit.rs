@@ -349,17 +349,26 @@ fn judge_health(
         let ready = count - unready.len();
         status.message =
             format!("{ready} of {count} workloads are ready; {}", cause.problem.message);
+    } else {
+        // The state stays for a while, but the count must be true.
+        let unavailable = unready.iter().filter(|u| u.waiting.away_since.is_some()).count();
+        status.message = ready_message(count - unavailable, count);
     }
     settled().filter_map(|waiting| waiting.away_since).map(down_at).chain(deadline).min()
+}
+
+fn ready_message(ready: usize, count: usize) -> String {
+    match count {
+        _ if ready < count => format!("{ready} of {count} workloads are ready"),
+        1 => "1 workload is ready".to_owned(),
+        _ => format!("{count} workloads are ready"),
+    }
 }
 
 fn heal(status: &mut CommitStatus, count: usize, now: Timestamp) {
     status.state = CommitState::Healthy;
     status.reason = "Healthy".to_owned();
-    status.message = match count {
-        1 => "1 workload is ready".to_owned(),
-        n => format!("{n} workloads are ready"),
-    };
+    status.message = ready_message(count, count);
     status.problems = Vec::new();
     status.timings.healthy_at.get_or_insert(now.0);
     if let Some(rollout) = &mut status.rollout {

@@ -82,6 +82,17 @@ impl<'a> FailedWorkload<'a> {
     }
 }
 
+/// The reaction to the failure of a commit: that of its trailer, or else that of its source.
+pub(super) fn policy(view: &View, name: &CommitName, status: &CommitStatus) -> OnFailure {
+    let of_source = || view.get::<GitSource>("", &name.source)?.spec.on_failure;
+    status.on_failure.or_else(of_source).unwrap_or(OnFailure::Revert)
+}
+
+/// The warning that a failed commit is not rolled back.
+pub(super) fn skipped(bad: &CommitId, why: &str) -> Problem {
+    Problem { message: format!("{} was not rolled back: {why}", bad.short()), ..Problem::default() }
+}
+
 /// The record of a failed rollout that is to be rolled back. `None` when no failed workload has a
 /// good version to return to, or when the source leaves the decision to people.
 pub(super) fn of(
@@ -90,11 +101,10 @@ pub(super) fn of(
     status: &CommitStatus,
     failed: &[FailedWorkload<'_>],
 ) -> Option<CommitFailure> {
-    let source = view.get::<GitSource>("", &name.source);
-    let revert = match status.on_failure.or(source.and_then(|s| s.spec.on_failure)) {
-        Some(OnFailure::Ignore) => return None,
-        Some(OnFailure::Hold) => RevertState::Held,
-        Some(OnFailure::Revert) | None => RevertState::Due,
+    let revert = match policy(view, name, status) {
+        OnFailure::Ignore => return None,
+        OnFailure::Hold => RevertState::Held,
+        OnFailure::Revert => RevertState::Due,
     };
     let failed = failed.iter().filter(|workload| workload.has_good_version(view, name, status));
     let failed: Vec<&FailedWorkload<'_>> = failed.take(WORKLOADS_MAX).collect();
@@ -292,12 +302,12 @@ pub fn abandon(view: &View, bad: &CommitName, why: &str) -> Vec<Command> {
     };
     let mut status = commit.status.clone();
     let Some(failure) = status.failure.take() else { return Vec::new() };
-    let warning = format!("{} was not rolled back: {why}", bad.id.short());
-    status.message = format!("{}; {warning}", failure.problem);
+    let warning = skipped(&bad.id, why);
+    status.message = format!("{}; {}", failure.problem, warning.message);
     if let Some(rollout) = &mut status.rollout {
         rollout.message.clone_from(&status.message);
     }
-    status.warnings.insert(0, Problem { message: warning, ..Problem::default() });
+    status.warnings.insert(0, warning);
     commit_conditions::note(&mut status, object, view.applied_at());
     let mut batch = Batch::default();
     batch.status(object, &status);

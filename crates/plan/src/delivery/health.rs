@@ -67,9 +67,12 @@ pub(super) fn health_summary(view: &View, source: &str) -> HealthSummary {
             if hook.is_some_and(|hook| hook.phase == HookPhase::SyncFail) {
                 continue;
             }
-            summary.count += 1;
             // Hooks count only until the commit is healthy.
-            if let Some(health) = shortfall(view, key).filter(|_| hook.is_none() || !ran) {
+            let shortfall = shortfall(view, key).filter(|_| hook.is_none() || !ran);
+            // A hook that failed for a commit that was rolled back is neither awaited nor ready.
+            let ending = hook.and_then(|_| Ending::of(view.object(key)?));
+            summary.count += usize::from(shortfall.is_some() || ending != Some(Ending::Failed));
+            if let Some(health) = shortfall {
                 let what = hook.map(|hook| format!("{} hook ", hook.phase.as_str()));
                 let message = format!("{}{key}: {}", what.unwrap_or_default(), health.text);
                 let (file, line) = (origin.file.clone(), origin.line);

@@ -18,6 +18,7 @@ pub mod purpose;
 pub mod recall;
 pub mod repository;
 pub mod rollback;
+pub mod rollback_preview;
 pub mod signatures;
 pub mod source_order;
 pub mod source_policy;

@@ -19,7 +19,7 @@ use super::{
     repository::{self, GitCommit, Repository, RepositoryError},
     revert::{RevertBuilder, RevertFiles, Undo},
     revert_safety::Limits,
-    rollout, unpushed,
+    rollback_preview, rollout, unpushed,
 };
 
 /// Most commits of one push that are examined one by one; a longer push is undone as a whole.
@@ -39,6 +39,8 @@ pub struct Rollback {
     pub message: String,
     /// The changes that it does not undo, with the reasons.
     pub left_out: Vec<Problem>,
+    /// For a manual rollback: what a person should know about its target.
+    pub warnings: Vec<Problem>,
     /// The objects that it removes from Git and keeps in the cluster.
     pub retained: Vec<Key>,
     /// For an automatic rollback: the commit whose rollout failed.
@@ -114,6 +116,7 @@ fn rollback(parent: &CommitId, files: RevertFiles, message: String) -> Rollback 
         files: files.files,
         message,
         left_out: files.left_out,
+        warnings: Vec::new(),
         retained: files.retained.into_iter().collect(),
         reverts: None,
         held: None,
@@ -148,7 +151,7 @@ fn faults(
     let is_later = |id: &CommitId| {
         let later = view.commit_of(source, id).map(|commit| commit.status.timings.admitted_at);
         later > Some(status.timings.admitted_at)
-            && !view.commit_of(source, id).is_some_and(is_operation)
+            && !view.commit_of(source, id).is_some_and(rollout::is_operation)
     };
     let is_overtaken = |key: &Key| match view.origin_in(source, key) {
         Some(origin) => origin.rollouts.last().is_some_and(is_later),
@@ -183,10 +186,6 @@ fn faults(
         Some(reason) => Err(RevertError::Impossible(reason)),
         None => Ok(Some(faults)),
     }
-}
-
-fn is_operation(commit: &Commit) -> bool {
-    commit.status.rollout.as_ref().is_some_and(|r| r.purpose == CommitPurpose::Operation)
 }
 
 /// The changes at fault in a failure that an earlier release recorded: all since the good commit.
@@ -340,7 +339,8 @@ pub fn manual(
     let trailers =
         format!("{VIA_TRAILER}: {VIA_ROLLBACK}\n{}: {VIA_ROLLBACK}", freeze::OVERRIDE_TRAILER);
     let message = message(&paragraphs, &files, &hooks_of(view, MAIN_SOURCE, &ids), &trailers);
-    Ok(rollback(parent, files, message))
+    let warnings = rollback_preview::of_target(view, target, &commits);
+    Ok(Rollback { warnings, ..rollback(parent, files, message) })
 }
 
 /// The first rollback of a source that is due.

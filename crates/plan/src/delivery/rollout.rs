@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
-use kinds::{CommitPurpose, CommitStatus, RevertState, RolloutState};
+use kinds::{Commit, CommitPurpose, CommitStatus, RevertState, RolloutState};
 use model::{CommitId, Key, Object};
 use state::{DesiredObject, Origin, View};
 
@@ -90,6 +90,11 @@ pub(super) fn awaits_rollback(status: &CommitStatus) -> bool {
         };
         is_open && failure.commit.is_none()
     })
+}
+
+/// Whether a commit was admitted as an operational write.
+pub(crate) fn is_operation(commit: &Commit) -> bool {
+    commit.status.rollout.as_ref().is_some_and(|r| r.purpose == CommitPurpose::Operation)
 }
 
 /// Whether the rollout of a commit has no result yet.

@@ -1,6 +1,8 @@
 //! Judges the rollout of a commit by the workloads and hooks that belong to it.
 
-use kinds::{CommitPurpose, CommitRollout, CommitState, CommitStatus, HookPhase, RolloutState};
+use kinds::{
+    CommitPurpose, CommitRollout, CommitState, CommitStatus, HookPhase, OnFailure, RolloutState,
+};
 use model::{CommitId, CommitName, Key, Object, Timestamp};
 use state::{Ending, View};
 
@@ -124,6 +126,7 @@ fn fail(
     rollout.state = RolloutState::Failed;
     rollout.message = with_more(&first.problem.message, unready);
     let may_revert = rollout.purpose == CommitPurpose::Change;
+    let has_base = rollout.base.is_some();
     status.state = CommitState::Degraded;
     status.reason.clone_from(&first.reason);
     status.message.clone_from(&rollout.message);
@@ -133,6 +136,9 @@ fn fail(
     status.failure = may_revert.then(|| failure::of(view, name, status, failed)).flatten();
     if let Some(message) = failure::message(name, status) {
         status.message = message;
+    } else if may_revert && has_base && failure::policy(view, name, status) != OnFailure::Ignore {
+        let why = "no failed workload has an earlier version that is known to work";
+        status.warnings.insert(0, failure::skipped(&name.id, why));
     }
 }
 

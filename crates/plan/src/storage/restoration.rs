@@ -78,6 +78,14 @@ pub fn note<H: History>(
     Ok(())
 }
 
+/// The claims whose data a candidate brings back.
+pub fn claims(view: &View, candidate: &Candidate) -> BTreeSet<Key> {
+    let volumes: BTreeSet<&String> =
+        candidate.spec.restored_volumes.iter().map(|volume| &volume.name).collect();
+    let restored = claim_data::deleted(view).filter(|data| volumes.contains(&data.volume));
+    restored.map(|data| data.claim).collect()
+}
+
 /// For each claim, the volume that was deleted first: a revert of several deletions returns to the
 /// time before all of them.
 fn oldest(history: &impl History, deleted: Vec<DeletedData>) -> Vec<RestoredVolume> {

@@ -115,7 +115,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     let mut rollout = Rollout::new(view, object, deployment, inputs);
     let held = rollout.held().filter(|_| !rollout.goes_on(inputs.survivors));
     let progress = match &held {
-        Some(_) => Progress::Ignored,
+        Some(_) => rollout.wait(),
         None => rollout.step(),
     };
     if status::note_wait(&mut rollout, held.as_deref())
@@ -277,6 +277,14 @@ impl<'a> Rollout<'a> {
             self.roll()
         }
         Progress::Watched
+    }
+
+    /// Follows `kubectl scale` with the ReplicaSets that have pods, and starts no other.
+    fn wait(&mut self) -> Progress {
+        if self.is_scaled() && order::is_from_operation(self.view, self.object) {
+            self.scale_all();
+        }
+        Progress::Ignored
     }
 
     /// Whether the desired number of pods changed after the ReplicaSets got their sizes.
