@@ -25,7 +25,10 @@ use super::{
 /// The ref with the tip of the last fetch.
 const TIP: &str = "refs/mainstay/tip";
 
-/// The ref with the main branch that the remote last reported.
+/// The setting with the full name of the branch that was fetched last.
+const FOLLOWED: &str = "mainstay.followed";
+
+/// The symbolic ref with that name in a mirror of an earlier release.
 const OWN: &str = "refs/mainstay/own";
 
 /// The file that marks a folder as a mirror of mainstay, which may be deleted and cloned again.
@@ -123,6 +126,9 @@ impl Mirror {
         match &self.remote.reference {
             Reference::Own => {
                 let repo = self.repository().ok()?;
+                if let Ok(name) = repo.config().and_then(|config| config.get_string(FOLLOWED)) {
+                    return Some(name);
+                }
                 let own = repo.find_reference(OWN).ok()?;
                 own.symbolic_target().ok().flatten().map(str::to_owned)
             }
@@ -214,7 +220,11 @@ impl Mirror {
             (Reference::Own, _) => {
                 let branch = heads::advertised(repo, exchange)?.own()?;
                 let name = format!("refs/heads/{branch}");
-                repo.reference_symbolic(OWN, &name, true, "fetch")?;
+                remember_branch(repo, &name)?;
+                bring(repo, exchange, &name)?
+            }
+            (Reference::Branch(_), Some(name)) => {
+                remember_branch(repo, &name)?;
                 bring(repo, exchange, &name)?
             }
             (_, Some(name)) => bring(repo, exchange, &name)?,
@@ -306,6 +316,15 @@ impl Reader {
             other => other,
         })
     }
+}
+
+/// Stores the name of the followed branch, for a later start at which the remote cannot name it.
+fn remember_branch(repo: &Repository, full_name: &str) -> Result<()> {
+    let mut config = repo.config()?;
+    if !config.get_string(FOLLOWED).is_ok_and(|known| known == full_name) {
+        config.set_str(FOLLOWED, full_name)?;
+    }
+    Ok(())
 }
 
 /// Converts an id of libgit2.

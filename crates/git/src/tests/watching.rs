@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{super::watch::Watch, World, git, person};
-use crate::{STATUS_BRANCH, StatusCommit, embedded};
+use crate::{Mirror, Reference, Remote, STATUS_BRANCH, StatusCommit, embedded};
 
 /// Waits for the next change; after a minute the test fails.
 async fn next(watch: &mut Watch) -> Option<()> {
@@ -45,6 +45,18 @@ fn a_watch_is_stale_when_its_repository_is_replaced() {
     assert!(watch.is_stale());
     embedded::init(&world.origin()).unwrap();
     assert!(watch.is_stale());
+}
+
+#[test]
+fn a_mirror_knows_its_branch_while_the_remote_is_away() {
+    let world = World::new();
+    world.commit(&[("a.yaml", "a: 1\n")], "first");
+    let named = world.mirror("mirror");
+    named.fetch(super::WITHIN).unwrap();
+    std::fs::rename(world.origin(), world.dir.path().join("away.git")).unwrap();
+    let remote = Remote { reference: Reference::Own, ..named.remote().clone() };
+    let own = Mirror::open(world.dir.path().join("mirror"), remote).unwrap();
+    assert_eq!(own.desired_branch().unwrap(), "main");
 }
 
 #[test]
