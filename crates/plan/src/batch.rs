@@ -109,11 +109,35 @@ impl Batch {
     }
 
     fn push(&mut self, object: Object, expect: Expect, part: Part) {
-        // The first operation on an object changes its revision, so later ones do not check it.
-        let first = self.put.insert(object.key().clone());
-        debug_assert!(first || part == Part::Status, "a proposer merges only with what is stored");
-        let expect = if first { expect } else { Expect::Any };
-        self.add(Op::Put { object, expect, part });
+        if self.put.insert(object.key().clone()) {
+            self.add(Op::Put { object, expect, part });
+        } else if part == Part::Status {
+            // The first operation on an object changes its revision, so later ones do not check it.
+            self.add(Op::Put { object, expect: Expect::Any, part });
+        } else {
+            self.put_first(object);
+        }
+    }
+
+    /// Makes a put the first operation on its object, in place of an earlier put of the same part:
+    /// a proposer merges it with the stored object, and not with the result of other operations.
+    fn put_first(&mut self, next: Object) {
+        let first = self.ops.iter_mut().enumerate().find_map(|(index, op)| match op {
+            Op::Put { object, expect, part } if object.key() == next.key() => {
+                Some((index, object, expect, *part))
+            }
+            _ => None,
+        });
+        match first {
+            Some((index, _, expect, Part::Status)) => {
+                let expect = std::mem::replace(expect, Expect::Any);
+                let put = Op::Put { object: next, expect, part: Part::Main };
+                self.bytes += size::op_bytes(&put);
+                self.ops.insert(index, put);
+            }
+            Some((_, object, ..)) => *object = next,
+            None => unreachable!("`put` has only the keys of puts"),
+        }
     }
 
     /// Deletes an object after its own grace period.

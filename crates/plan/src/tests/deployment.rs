@@ -42,6 +42,25 @@ fn world(cpu: &str) -> World {
     world
 }
 
+/// The adoption and the new revision are two changes of one object in one step.
+#[test]
+fn a_replica_set_without_an_owner_is_adopted_and_replaced() {
+    let mut world = world("4");
+    let mut set = deployment("web", 2, "web:1", json!({}));
+    set["kind"] = "ReplicaSet".into();
+    set["metadata"]["labels"] = set["spec"]["selector"]["matchLabels"].clone();
+    world.put(set);
+    world.roll();
+    world.put(deployment("web", 2, "web:1", json!({})));
+    world.roll();
+    assert_eq!(sets(&world), "r1 2/2");
+    world.edit::<Deployment>("web", |web| {
+        web["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
+    });
+    world.roll();
+    assert_eq!(sets(&world), "r1 0/0, r2 2/2");
+}
+
 #[test]
 fn a_deployment_comes_up_and_says_so() {
     let mut world = world("8");
