@@ -279,10 +279,15 @@ impl<'a> Rollout<'a> {
         Progress::Watched
     }
 
-    /// Follows `kubectl scale` with the ReplicaSets that have pods, and starts no other.
+    /// Follows `kubectl scale` without starting the new version.
     fn wait(&mut self) -> Progress {
-        if self.is_scaled() && order::is_from_operation(self.view, self.object) {
-            self.scale_all();
+        if order::is_from_operation(self.view, self.object) {
+            let last = self.old().into_iter().max_by_key(|i| self.sets[*i].revision());
+            if self.is_scaled() {
+                self.scale_all();
+            } else if let Some(last) = last.filter(|_| self.total() == 0) {
+                self.resize(last, self.desired());
+            }
         }
         Progress::Ignored
     }

@@ -174,13 +174,19 @@ impl<'a> Step<'a, '_> {
         }
         let mut deeds = self.returning(&rules, &members, inputs);
         // A waiting set also replaces its last pod, because the awaited hook may need it.
-        let is_running = !members.is_empty() || status.replicas > 0;
+        let is_running = !members.is_empty()
+            || status.replicas > 0
+            || current != newest && order::is_from_operation(self.view, self.object);
         if deeds.is_empty() && (held.is_none() || is_running) {
             deeds = step::next(&members, &rules);
         }
         self.keep_claims(&rules, &members);
         let refused = self.carry_out(deeds, &rules, &current, &members);
         self.count(status, &rules, &members);
+        if held.is_some() {
+            // Even without pods, it has not moved on to the new version.
+            status.current_revision = Some(current);
+        }
         let now = inputs.now;
         let mut conditions = recast(status.conditions.take());
         if tell_refusal(&mut conditions, refused.as_ref(), now)
