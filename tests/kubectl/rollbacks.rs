@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::world::{World, kubectls};
+use crate::world::{World, git, kubectls};
 
 /// A Deployment in `default`. No node exists, so it is only ready without replicas.
 fn deployment(name: &str, replicas: u32, image: &str) -> String {
@@ -63,6 +63,12 @@ impl World {
         let commit = self.tip();
         assert!(self.rollout(&commit), "{path}");
         commit
+    }
+
+    /// Commits the changed files of the work tree with an approval of deletions, and pushes them.
+    fn pushes_approved(&self, subject: &str) {
+        git(&self.work(), &["commit", "-qam", &format!("{subject}\n\nPrune-Approved: yes")]);
+        git(&self.work(), &["push", "-q", "../repo.git", "HEAD:main"]);
     }
 
     fn field(&self, at: usize, object: &str, path: &str) -> String {
@@ -249,6 +255,64 @@ fn a_hook_that_is_written_through_the_api_holds_only_its_namespace() {
     world.pulls();
     // The hook never ends, as it has no node.
     world.rolls_out("web.yaml", &deployment("web", 0, "web:1"));
+}
+
+#[test]
+fn a_hook_cannot_be_deleted_while_a_workload_waits_for_it() {
+    if kubectls("a_hook_cannot_be_deleted_while_a_workload_waits_for_it").is_empty() {
+        return;
+    }
+    let world = World::up(1);
+    world.rolls_out("web.yaml", &deployment("web", 0, "web:1"));
+    let hook = HOOK.replace("namespace: lab, ", "");
+    world.pushes("web.yaml", &format!("{hook}---\n{}", deployment("web", 1, "web:2")));
+    let tip = world.tip();
+    world.until("the commit is admitted", || world.field(0, "deployment/web", IMAGE) == "web:2");
+    let refusal = world.kubectl(0, "kubectl", &["delete", "job/slow"]).unwrap_err();
+    assert!(refusal.contains("Deployment default/web waits for the hook"), "{refusal}");
+    assert_eq!(world.tip(), tip);
+    let (is_ok, text) = world.run(&["rollback"]);
+    assert!(is_ok && world.field(0, "deployment/web", IMAGE) == "web:1", "{text}");
+}
+
+#[test]
+fn an_approval_of_other_changes_does_not_cover_a_refused_deletion() {
+    if kubectls("an_approval_of_other_changes_does_not_cover_a_refused_deletion").is_empty() {
+        return;
+    }
+    let world = World::up(1);
+    let web = deployment("web", 0, "web:1");
+    world.rolls_out("all.yaml", &format!("{CLAIM}---\n{web}"));
+    world.pushes("all.yaml", &web);
+    let careless = world.tip();
+    assert!(!world.rollout(&careless));
+    fs::write(world.work().join("all.yaml"), deployment("web", 0, "web:2")).unwrap();
+    world.pushes_approved("Update web");
+    let (is_ok, text) = world.run(&["wait", "--commit", &world.tip(), "--timeout", "100s"]);
+    assert!(!is_ok && text.contains(&format!("{} was refused", &careless[..7])), "{text}");
+    assert_eq!(world.field(0, "pvc/orders", ".metadata.name"), "orders");
+    let (is_ok, text) = world.run(&["approve", "--reason", "the orders are archived"]);
+    assert!(is_ok, "{text}");
+    world.until("the claim is gone", || world.field(0, "pvc/orders", ".metadata.name").is_empty());
+}
+
+#[test]
+fn an_old_approval_deletes_nothing_when_the_branch_is_reset_to_it() {
+    if kubectls("an_old_approval_deletes_nothing_when_the_branch_is_reset_to_it").is_empty() {
+        return;
+    }
+    let world = World::up(1);
+    world.rolls_out("web.yaml", &deployment("web", 0, "web:1"));
+    fs::write(world.work().join("web.yaml"), deployment("web", 0, "web:2")).unwrap();
+    world.pushes_approved("Update web");
+    let old = world.tip();
+    assert!(world.rollout(&old));
+    world.rolls_out("claim.yaml", CLAIM);
+    git(&world.work(), &["push", "-qf", "../repo.git", &format!("{old}:main")]);
+    world.until("the reset is refused", || {
+        world.run(&["status"]).1.contains("deletes PersistentVolumeClaim default/orders")
+    });
+    assert_eq!(world.field(0, "pvc/orders", ".metadata.name"), "orders");
 }
 
 #[test]

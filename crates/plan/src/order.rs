@@ -69,6 +69,20 @@ pub(super) fn hold_back(view: &View, object: &Object) -> Option<String> {
     hold_in_phase(view, object.key(), &order(object), &rollout)
 }
 
+/// A workload that waits for a `PreSync` hook.
+pub(crate) fn waiting_for<'a>(view: &'a View, key: &Key) -> Option<&'a Key> {
+    let hook = order(view.object(key)?).hook.filter(|hook| hook.phase == HookPhase::PreSync)?;
+    let source = &view.origin(key).filter(|_| !is_current(view, key))?.source;
+    let waits = |other: &&Key| {
+        let origin = view.origin_in(source, other).filter(|_| !view.is_hook(other));
+        let rollout = origin.and_then(|origin| rollout::ordering(view, origin));
+        (!hook.is_namespaced || other.namespace == key.namespace)
+            && rollout.is_some_and(|rollout| rollout.awaits(view, key))
+            && !is_current(view, other)
+    };
+    workloads(view).find(waits)
+}
+
 /// Whether the last change of an object was an operational write, which waits for no hook.
 pub(super) fn is_from_operation(view: &View, object: &Object) -> bool {
     let origin = view.origin(object.key());

@@ -73,7 +73,7 @@ pub fn prune_guard(
             None => PRECIOUS.contains(&key.kind.kind.as_str()).then_some("all it holds"),
         };
         if let Some((key, contents)) = gone.iter().find_map(|key| Some((key, contents(key)?))) {
-            return refuse(format!("the commit deletes {key} and {contents}: {ask}"));
+            return refuse(format!("{}{contents}: {ask}", deletion_of(key)));
         }
         let many =
             gone.len() > options.count_free && gone.len() * 100 > owned * options.share_percent_max;
@@ -88,6 +88,11 @@ pub fn prune_guard(
     super::apply_order(&mut gone);
     gone.reverse();
     Ok(gone)
+}
+
+/// The start of the message with which a commit is refused that deletes an object with data.
+pub fn deletion_of(key: &Key) -> String {
+    format!("the commit deletes {key} and ")
 }
 
 /// Whether the trailers approve that data are deleted; if not, what to write there.

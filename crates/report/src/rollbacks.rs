@@ -36,8 +36,8 @@ pub(super) fn warnings(view: &View) -> Vec<Problem> {
     let is_ephemeral = |claim: &Object| claim.owners().iter().any(|owner| owner.kind == "Pod");
     for claim in claims.filter(|claim| claim.is_terminating() && !is_ephemeral(claim)) {
         messages.push(format!(
-            "{} is deleted when its pods stop, and a new claim of that name starts empty; \
-             `mainstay volume undelete` restores the data from the trash",
+            "{} is deleted when its pods stop, and a new claim of that name starts empty unless \
+             a revert brings it back; `mainstay volume undelete` restores the data from the trash",
             claim.key()
         ));
     }

@@ -5,9 +5,13 @@ use std::sync::{Arc, Mutex};
 use git::{Keys, Reader};
 use kinds::{CommitSpec, GitSourceSpec, VerifyMode};
 use model::{CommitId, Problem, Signature, Timestamp};
-use plan::delivery::{
-    intake::{self, Candidate, Facts},
-    signatures::{self, Descent},
+use plan::{
+    delivery::{
+        approval,
+        intake::{self, Candidate, Facts},
+        signatures::{self, Descent},
+    },
+    storage::restoration::History,
 };
 use state::View;
 
@@ -123,11 +127,45 @@ pub(super) fn candidate(
         }
         _ => {}
     }
+    let head = view.head_of(name).map(|head| &head.commit).filter(|head| **head != facts.commit);
+    if head.is_some_and(|head| descent(reader, head, &facts.commit) == Descent::Older) {
+        // The branch was rewound. The approval was given before the objects existed that go now.
+        facts.trailers.retain(|(name, _)| !name.eq_ignore_ascii_case(render::TRAILER));
+    }
+    let approver = match scope {
+        _ if render::approval(&facts.trailers).is_err() => None,
+        Scope::Rebased(tip) => Some(tip),
+        _ => Some(known.commit()),
+    };
     let suspects = known.suspects(view, name);
     let problems = [known.problems(), trust.problems].concat();
     let manifests = known.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
     plan::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
+    if let Some(approver) = approver {
+        let problem = inherited_deletion(reader, view, &candidate, approver)?;
+        candidate.problems.extend(problem);
+    }
     Ok(candidate)
+}
+
+/// The problem of a candidate if `approver` may not approve a deletion that it inherits. An empty
+/// commit has no other purpose, and approves all of them.
+fn inherited_deletion(
+    reader: &Reader,
+    view: &View,
+    candidate: &Candidate,
+    approver: &CommitId,
+) -> Result<Option<Problem>, Error> {
+    let (history, head) = (MirrorHistory(reader), view.head_of(&candidate.spec.source));
+    let is_below = |commit: &CommitId| {
+        history.contains(approver, commit)
+            && head.is_none_or(|head| !history.contains(&head.commit, commit))
+    };
+    let Some(problem) = approval::inherited_deletion(view, candidate, is_below) else {
+        return Ok(None);
+    };
+    let Some(parent) = reader.commit(approver)?.parents.into_iter().next() else { return Ok(None) };
+    Ok((!reader.changed_paths(&parent, approver)?.is_empty()).then_some(problem))
 }

@@ -2,8 +2,46 @@
 //! it.
 
 use kinds::{CommitState, CommitStatus};
+use model::{CommitId, Problem};
+use state::View;
 
-use super::{deadline, failure, freeze};
+use super::{candidate::Candidate, deadline, failure, freeze};
+use crate::storage;
+
+/// Whether a problem is that a deletion is not approved.
+fn is_deletion(problem: &Problem) -> bool {
+    problem.message.contains(&format!("{}: yes", render::TRAILER))
+}
+
+/// The problem of a commit with changes of its own whose approval would also cover a deletion of
+/// data for which an earlier commit was refused: its author may not know of that deletion.
+/// `is_below` says whether a commit lies between the running commit and the candidate.
+pub fn inherited_deletion(
+    view: &View,
+    candidate: &Candidate,
+    is_below: impl Fn(&CommitId) -> bool,
+) -> Option<Problem> {
+    let scaled_away = storage::scaled_away(view, &candidate.wanted, &[]);
+    let is_still_deleted = |problem: &&Problem| {
+        let is_named = |key| problem.message.starts_with(&render::deletion_of(key));
+        scaled_away.iter().any(|own| own.message == problem.message)
+            || candidate.deletes.iter().any(is_named)
+    };
+    let mut commits = view.commits_of(&candidate.spec.source);
+    commits.find_map(|(name, _, commit)| {
+        let status = Some(&commit.status).filter(|s| s.state == CommitState::Refused)?;
+        let problem = status.problems.iter().filter(|p| is_deletion(p)).find(is_still_deleted)?;
+        (name.id != candidate.commit && is_below(&name.id)).then(|| Problem {
+            message: format!(
+                "{} was refused, and the approval of a commit with other changes does not cover \
+                 it: {}",
+                name.id.short(),
+                problem.message
+            ),
+            ..problem.clone()
+        })
+    })
+}
 
 /// The trailers of an empty commit that lets another one through: the trailers of that commit which
 /// the cluster obeys, and the one that it lacks. `None` when no word of a person would help.
@@ -12,12 +50,10 @@ pub fn approval(
     trailers: &[(String, String)],
     reason: &str,
 ) -> Option<Vec<(String, String)>> {
-    let is_deletion = |text: &str| text.contains(&format!("{}: yes", render::TRAILER));
     let lacks = match status.state {
         CommitState::Held => (freeze::OVERRIDE_TRAILER, reason),
         CommitState::Refused
-            if !status.problems.is_empty()
-                && status.problems.iter().all(|problem| is_deletion(&problem.message)) =>
+            if !status.problems.is_empty() && status.problems.iter().all(is_deletion) =>
         {
             (render::TRAILER, "yes")
         }
@@ -41,8 +77,6 @@ pub fn approval(
 
 #[cfg(test)]
 mod tests {
-    use model::Problem;
-
     use super::*;
 
     fn status(state: CommitState, problems: &[&str]) -> CommitStatus {

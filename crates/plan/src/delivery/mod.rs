@@ -19,6 +19,7 @@ pub mod recall;
 pub mod repository;
 pub mod rollback;
 pub mod rollback_preview;
+pub mod side_effects;
 pub mod signatures;
 pub mod source_order;
 pub mod source_policy;

@@ -14,7 +14,11 @@ use super::{
     guest::{problems, saying, take},
     world::{World, deployment, pod},
 };
-use crate::{delivery::unpushed, pods, workloads::autoscaler};
+use crate::{
+    delivery::{side_effects, unpushed},
+    pods,
+    workloads::autoscaler,
+};
 
 fn set(replicas: i32, image: &str, spec: Value) -> Value {
     let mut value = deployment("db", replicas, image, json!({ "serviceName": "db" }));
@@ -312,16 +316,20 @@ fn claims_go_with_their_number_or_their_set_when_asked_to() {
     assert_eq!(claims(&world), Vec::<String>::new());
 }
 
+fn autoscaler(replicas_max: i32) -> Value {
+    json!({
+        "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        "metadata": { "name": "db", "namespace": "default" },
+        "spec": { "maxReplicas": replicas_max, "scaleTargetRef": {
+            "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db" } },
+    })
+}
+
 #[test]
 fn an_autoscaler_deletes_no_claim() {
     let mut world = world();
     world.put(with_claims(3, json!({ "whenScaled": "Delete" })));
-    world.put(json!({
-        "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
-        "metadata": { "name": "db", "namespace": "default" },
-        "spec": { "maxReplicas": 2, "scaleTargetRef": {
-            "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db" } },
-    }));
+    world.put(autoscaler(2));
     roll(&mut world);
     let (figures, mut memories) = Default::default();
     let commands = autoscaler::scale(world.view(), &figures, &mut memories, world.now);
@@ -336,6 +344,27 @@ fn an_autoscaler_deletes_no_claim() {
     world.edit::<StatefulSet>("db", |set| set["spec"]["replicas"] = 0.into());
     roll(&mut world);
     assert_eq!(claims(&world), ["data-db-2"], "only a person sets zero");
+}
+
+#[test]
+fn a_write_that_removes_an_autoscaler_deletes_no_claim() {
+    let mut world = world();
+    let scaler = autoscaler(3).to_string();
+    let commit = |world: &World, digit: char, replicas: i32, scaler: &str| {
+        let set = with_claims(replicas, json!({ "whenScaled": "Delete" })).to_string();
+        let files = [("db.yaml", set.as_str()), ("scaler.yaml", scaler)];
+        saying(world, MAIN_SOURCE, digit, &files, &[("Prune-Approved", "yes")])
+    };
+    let first = commit(&world, 'a', 1, &scaler);
+    take(&mut world, &first);
+    world.edit::<StatefulSet>("db", |set| set["spec"]["replicas"] = 3.into());
+    roll(&mut world);
+    let key = model::Key::parse("HorizontalPodAutoscaler.autoscaling/default/db").unwrap();
+    let refusal = |replicas: i32, scaler: &str| {
+        side_effects::lost_claims(world.view(), &key, &commit(&world, 'b', replicas, scaler).wanted)
+    };
+    expect!["without HorizontalPodAutoscaler default/db, StatefulSet default/db gets the replicas of db.yaml:1, which deletes PersistentVolumeClaim default/data-db-1 (whenScaled: Delete): commit a larger number first, or set whenScaled: Retain"].assert_eq(&refusal(1, "").unwrap());
+    assert_eq!((refusal(3, ""), refusal(1, &autoscaler(9).to_string())), (None, None));
 }
 
 /// Git may still win over such a commit, and the pods would return without their data.

@@ -10,6 +10,7 @@ use model::{FileChanges, Key, Object, Problem, Timestamp};
 use plan::delivery::{
     freeze,
     intake::{self, Facts},
+    side_effects,
 };
 use render::{
     PathContent,
@@ -20,6 +21,7 @@ use serde_json::Value;
 use state::{MAIN_SOURCE, Origin, Quota, View};
 
 use super::{
+    class,
     sheet::{self, Sheet},
     words,
 };
@@ -131,6 +133,13 @@ impl<'g> Draft<'g> {
             intake::candidate(view, spec, facts, &made.manifests, Some(&made.changed), Vec::new());
         if !candidate.problems.is_empty() {
             return Err(CommitFailure::Refused(candidate.problems));
+        }
+        // Helm deletes and repeats its hooks itself.
+        let may_release = request.after.is_none() && !class::is_from_helm(request);
+        let released = may_release.then(|| side_effects::released_workload(view, &request.key));
+        let lost = || side_effects::lost_claims(view, &request.key, &candidate.wanted);
+        if let Some(why) = released.flatten().or_else(lost) {
+            return Err(CommitFailure::Forbidden(why));
         }
         if let Some(hold) = candidate.held.as_ref().filter(|_| !request.key.is::<Freeze>()) {
             return Err(CommitFailure::Forbidden(freeze::words(hold)));
