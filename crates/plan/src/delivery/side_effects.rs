@@ -8,7 +8,7 @@ use crate::{
     workloads::{autoscaler, stateful_set},
 };
 
-/// The reason to refuse the deletion of a hook: a workload that waits for it would start without it.
+/// The reason to refuse the deletion of a hook: a waiting workload would start without it.
 pub fn released_workload(view: &View, hook: &Key) -> Option<String> {
     let workload = order::waiting_for(view, hook)?;
     Some(format!(
@@ -17,8 +17,8 @@ pub fn released_workload(view: &View, hook: &Key) -> Option<String> {
     ))
 }
 
-/// The reason to refuse a write to an autoscaler: its StatefulSet would return to the number of pods
-/// in its file, and lose the claims of the others. `wanted` are the objects after the write.
+/// The reason to refuse a write to an autoscaler: its StatefulSet would return to the number of
+/// pods in its file, and lose the claims of the others. `wanted` are the objects after the write.
 pub fn lost_claims(view: &View, scaler: &Key, wanted: &[DesiredObject]) -> Option<String> {
     let target = autoscaler::target(view.object(scaler)?)?;
     let next = wanted.iter().find(|next| *next.object.key() == target && !next.origin.open)?;
