@@ -301,18 +301,29 @@ fn an_old_approval_deletes_nothing_when_the_branch_is_reset_to_it() {
     if kubectls("an_old_approval_deletes_nothing_when_the_branch_is_reset_to_it").is_empty() {
         return;
     }
-    let world = World::up(1);
-    world.rolls_out("web.yaml", &deployment("web", 0, "web:1"));
-    fs::write(world.work().join("web.yaml"), deployment("web", 0, "web:2")).unwrap();
-    world.pushes_approved("Update web");
-    let old = world.tip();
-    assert!(world.rollout(&old));
-    world.rolls_out("claim.yaml", CLAIM);
-    git(&world.work(), &["push", "-qf", "../repo.git", &format!("{old}:main")]);
-    world.until("the reset is refused", || {
-        world.run(&["status"]).1.contains("deletes PersistentVolumeClaim default/orders")
-    });
-    assert_eq!(world.field(0, "pvc/orders", ".metadata.name"), "orders");
+    // With an unpushed commit, the cluster rebases that on the old commit first.
+    for has_unpushed in [false, true] {
+        let world = World::up(1);
+        world.rolls_out("web.yaml", &deployment("web", 0, "web:1"));
+        fs::write(world.work().join("web.yaml"), deployment("web", 0, "web:2")).unwrap();
+        world.pushes_approved("Update web");
+        let old = world.tip();
+        assert!(world.rollout(&old));
+        world.rolls_out("claim.yaml", CLAIM);
+        let reset = |remote| git(&world.work(), &["push", "-qf", remote, &format!("{old}:main")]);
+        if has_unpushed {
+            world.hide(true);
+            world.kubectl(0, "kubectl", &["scale", "deployment/web", "--replicas=1"]).unwrap();
+            reset("../away.git");
+            world.hide(false);
+        } else {
+            reset("../repo.git");
+        }
+        world.until("the reset is refused", || {
+            world.run(&["status"]).1.contains("deletes PersistentVolumeClaim default/orders")
+        });
+        assert_eq!(world.field(0, "pvc/orders", ".metadata.name"), "orders");
+    }
 }
 
 #[test]

@@ -127,23 +127,20 @@ pub(super) fn candidate(
         }
         _ => {}
     }
-    let head = view.head_of(name).map(|head| &head.commit).filter(|head| **head != facts.commit);
-    if head.is_some_and(|head| descent(reader, head, &facts.commit) == Descent::Older) {
-        // The branch was rewound. The approval was given before the objects existed that go now.
+    let approver = if let Scope::Rebased(tip) = scope { tip } else { known.commit() };
+    let head = view.head_of(name).map(|head| &head.commit).filter(|head| *head != approver);
+    if head.is_some_and(|head| descent(reader, head, approver) == Descent::Older) {
+        // The branch is reset to an old commit, whose author approved other deletions.
         facts.trailers.retain(|(name, _)| !name.eq_ignore_ascii_case(render::TRAILER));
     }
-    let approver = match scope {
-        _ if render::approval(&facts.trailers).is_err() => None,
-        Scope::Rebased(tip) => Some(tip),
-        _ => Some(known.commit()),
-    };
+    let is_approved = render::approval(&facts.trailers).is_ok();
     let suspects = known.suspects(view, name);
     let problems = [known.problems(), trust.problems].concat();
     let manifests = known.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
     plan::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
-    if let Some(approver) = approver {
+    if is_approved {
         let problem = inherited_deletion(reader, view, &candidate, approver)?;
         candidate.problems.extend(problem);
     }
