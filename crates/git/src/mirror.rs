@@ -224,7 +224,10 @@ impl Mirror {
                 bring(repo, exchange, &name)?
             }
             (Reference::Branch(_), Some(name)) => {
-                remember_branch(repo, &name)?;
+                // This fetch does not need the setting, so a stale lock must not stop it.
+                if let Err(error) = remember_branch(repo, &name) {
+                    tracing::warn!(event = "branch not recorded in the mirror", %error);
+                }
                 bring(repo, exchange, &name)?
             }
             (_, Some(name)) => bring(repo, exchange, &name)?,

@@ -60,6 +60,16 @@ fn a_mirror_knows_its_branch_while_the_remote_is_away() {
 }
 
 #[test]
+fn a_stale_lock_on_the_configuration_does_not_stop_a_fetch() {
+    let world = World::new();
+    world.commit(&[("a.yaml", "a: 1\n")], "first");
+    let mirror = world.mirror("mirror");
+    assert_eq!(mirror.tip().unwrap(), None);
+    std::fs::write(world.dir.path().join("mirror/config.lock"), "").unwrap();
+    assert_eq!(mirror.fetch(super::WITHIN).unwrap().tip, world.head());
+}
+
+#[test]
 fn an_embedded_repository_takes_pushes_and_is_made_once() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
