@@ -77,7 +77,11 @@ pub(crate) async fn part(name: &str, dir: &Path) -> Result<()> {
     }
     let backend: SocketAddr = std::fs::read_to_string(dir.join(BACKEND))?.parse()?;
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let ingress = Ingress::start(Addresses { http: any, https: any }, CancellationToken::new())?;
+    let ingress = Ingress::start(
+        Addresses { http: any, https: any },
+        mainstay::ingress::Options::default(),
+        CancellationToken::new(),
+    )?;
     ingress.set_routes(routes(backend)?);
     let report = ingress.report().wait_for(|report| report.is_tried()).await?.clone();
     let PortState::Open(address) = report.http else { return Err("no port".into()) };

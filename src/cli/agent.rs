@@ -389,6 +389,11 @@ fn options(dir: &Path, config: &AgentConfig, address: IpAddr) -> Result<agent::O
             http: config.ingress.http,
             https: config.ingress.https,
         }),
+        ingress_options: ingress::Options {
+            trusted_proxies: config.ingress.trusted_ranges().map_err(Error::yours)?,
+            proxy_protocol: config.ingress.proxy_protocol,
+            hsts_seconds: config.ingress.hsts_seconds,
+        },
     })
 }
 

@@ -358,6 +358,8 @@ fn agent_options(dir: &Path, docker: &Path, node: NodeName, address: IpAddr) -> 
         static_pods: None,
         upkeep: upkeep(),
         ingress: None,
+        // Browsers would insist on HTTPS for the developer's host names, at every port.
+        ingress_options: ingress::Options::default(),
     }
 }
 

@@ -47,7 +47,12 @@ impl Proxy {
     async fn start() -> Self {
         let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
         let stop = CancellationToken::new();
-        let ingress = Ingress::start(Addresses { http: any, https: any }, stop.clone()).unwrap();
+        let ingress = Ingress::start(
+            Addresses { http: any, https: any },
+            mainstay::ingress::Options::default(),
+            stop.clone(),
+        )
+        .unwrap();
         let mut report = ingress.report();
         let report = report.wait_for(|report| report.is_tried()).await.unwrap().clone();
         let at = |state: &PortState| match state {

@@ -178,6 +178,8 @@ pub struct Options {
     pub upkeep: upkeep::Rules,
     /// The addresses for requests to Ingresses; `None` switches the proxy for Ingresses off.
     pub ingress: Option<ingress::Addresses>,
+    /// How that proxy treats its clients.
+    pub ingress_options: ingress::Options,
 }
 
 impl Options {
@@ -319,7 +321,8 @@ impl Agent {
         let mut tasks = supervisor::CriticalTasks::default();
         let loads = Arc::<Loads>::default();
         let names = Arc::<dns::Context>::default();
-        let ingress = options.ingress.map(|at| Ingress::start(at, stop.clone())).transpose()?;
+        let start = |at| Ingress::start(at, options.ingress_options.clone(), stop.clone());
+        let ingress = options.ingress.map(start).transpose()?;
         let port_states = ingress.as_ref().map(Ingress::report);
         let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
         let volumes = Inventory::open(options.claims(), rules.trash);

@@ -734,6 +734,33 @@ pub struct IngressConfig {
     pub http: SocketAddr,
     /// Address and port for HTTPS.
     pub https: SocketAddr,
+    /// Addresses and ranges of load balancers whose `X-Forwarded-For`, `-Proto`, `-Host` and
+    /// `-Port` are believed.
+    pub trusted_proxies: Vec<String>,
+    /// Whether the trusted proxies begin each connection with the PROXY protocol, version 1 or 2.
+    pub proxy_protocol: bool,
+    /// The `max-age` of `Strict-Transport-Security` in answers of Ingresses over HTTPS, in seconds;
+    /// 0 sends no such header.
+    pub hsts_seconds: u64,
+}
+
+impl IngressConfig {
+    /// The ranges of the trusted proxies; the error names the field and the fix.
+    pub fn trusted_ranges(&self) -> Result<Vec<kinds::Network>, String> {
+        if self.proxy_protocol && self.trusted_proxies.is_empty() {
+            return Err(
+                "ingress.proxyProtocol: list the load balancers in ingress.trustedProxies".into()
+            );
+        }
+        let range = |text: &String| {
+            kinds::Network::parse(text).ok_or_else(|| {
+                format!(
+                    "ingress.trustedProxies: {text:?}: write an address, or a range like 10.0.0.0/8"
+                )
+            })
+        };
+        self.trusted_proxies.iter().map(range).collect()
+    }
 }
 
 impl Default for IngressConfig {
@@ -742,6 +769,10 @@ impl Default for IngressConfig {
             enabled: true,
             http: SocketAddr::from(([0, 0, 0, 0], 80)),
             https: SocketAddr::from(([0, 0, 0, 0], 443)),
+            trusted_proxies: Vec::new(),
+            proxy_protocol: false,
+            // A year, as in ingress-nginx.
+            hsts_seconds: 31_536_000,
         }
     }
 }

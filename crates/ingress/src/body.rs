@@ -210,6 +210,12 @@ impl FromClient {
         Self { body, copies, left: bytes_max.unwrap_or(u64::MAX), progress }
     }
 
+    /// No body.
+    pub(super) fn empty(progress: Arc<Progress>) -> Self {
+        let body = Source::Copy { pieces: mpsc::channel(1).1, is_over: true };
+        Self { body, copies: Vec::new(), left: 0, progress }
+    }
+
     /// A copy of this body, from the next piece on.
     pub(super) fn copy(&mut self, progress: Arc<Progress>) -> Self {
         let (sender, pieces) = mpsc::channel(PIECES_MAX);

@@ -1,15 +1,19 @@
-//! Chooses the certificate for each client.
+//! Chooses the certificate for each client, and whether the client is asked for one.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, io, sync::Arc};
 
 use node::ingress::{Certificate, Routes, TlsSecret, host_of};
 use rustls::{
+    ServerConfig,
     crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    server::{ClientHello, ResolvesServerCert},
+    server::{Acceptor, ClientHello, NoClientAuth, ResolvesServerCert, danger::ClientCertVerifier},
     sign::CertifiedKey,
 };
-use tokio::sync::watch;
+use tokio::{net::TcpStream, sync::watch};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
+
+use crate::client_certificate::{AnyClient, ClientCertificate};
 
 /// Days for which the proxy's own certificate is valid; each start creates a new one.
 const DEFAULT_DAYS: i64 = 365;
@@ -79,6 +83,47 @@ impl Certificates {
         let issued = trust::Ca::generate("ingress", now)?.issue(&leaf, now)?;
         let default = read(issued.certificate.as_bytes(), issued.key.as_bytes())?;
         Ok(Self { table, default })
+    }
+}
+
+/// The two configurations of TLS, of which the host that a client names selects one.
+pub(super) struct Tls {
+    table: watch::Receiver<Arc<Table>>,
+    plain: Arc<ServerConfig>,
+    /// Asks the client for a certificate, for which browsers show a dialog.
+    mutual: Arc<ServerConfig>,
+}
+
+impl Tls {
+    /// Both offer HTTP/2 to clients that support it.
+    pub(super) fn new(certificates: Certificates) -> Result<Arc<Self>, rustls::Error> {
+        let (table, certificates) = (certificates.table.clone(), Arc::new(certificates));
+        let provider = Arc::new(default_provider());
+        let config = |verifier: Arc<dyn ClientCertVerifier>| {
+            let mut config = ServerConfig::builder_with_provider(provider.clone())
+                .with_safe_default_protocol_versions()?
+                .with_client_cert_verifier(verifier)
+                .with_cert_resolver(certificates.clone());
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            Ok::<_, rustls::Error>(Arc::new(config))
+        };
+        let mutual = config(Arc::new(AnyClient(provider.signature_verification_algorithms)))?;
+        Ok(Arc::new(Self { table, plain: config(Arc::new(NoClientAuth))?, mutual }))
+    }
+
+    /// Completes the handshake with a client.
+    pub(super) async fn accept(
+        &self,
+        stream: TcpStream,
+    ) -> io::Result<(TlsStream<TcpStream>, ClientCertificate)> {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let host = host_of(start.client_hello().server_name().unwrap_or_default());
+        let is_mutual = self.table.borrow().routes.requests_certificate(&host);
+        let stream = start.into_stream(if is_mutual { &self.mutual } else { &self.plain }.clone());
+        let stream = stream.await?;
+        let chain = || stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let certificate = ClientCertificate::new(is_mutual.then(chain));
+        Ok((stream, certificate))
     }
 }
 

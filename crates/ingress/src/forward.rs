@@ -1,7 +1,8 @@
 //! Forwards requests to endpoints, and the answers to clients.
 
 use std::{
-    net::{IpAddr, SocketAddr},
+    borrow::Cow,
+    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU16, AtomicUsize, Ordering},
@@ -12,12 +13,18 @@ use std::{
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Uri, Version,
     body::{Body, Incoming},
-    header::{CONNECTION, CONTENT_TYPE, HOST, HeaderValue, UPGRADE},
+    header::{
+        AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, STRICT_TRANSPORT_SECURITY,
+        UPGRADE,
+    },
     http::request::Parts,
     upgrade::{OnUpgrade, on},
 };
 use hyper_util::rt::TokioIo;
-use node::ingress::{self, Changes, Decision, Forward, host_of, normal_path};
+use k8s_openapi::api::networking::v1::Ingress;
+use node::ingress::{
+    self, AuthRequest, Changes, Decision, ExternalAuth, Forward, host_of, normal_path,
+};
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
@@ -26,9 +33,14 @@ use tokio::{
 use super::{
     body::{Answer, FromClient, FromPod, Progress},
     certificates::Table,
+    client_certificate::{self, ClientCertificate},
     counts::Counts,
-    headers::{self, CallerHeaders},
-    pool::{Lease, Pool},
+    external_auth::{self, Verdict},
+    headers::{self, Client},
+    options::Options,
+    passwords::PasswordChecker,
+    pool::{Endpoint, Lease, Pool},
+    resolver::Resolver,
     workers::Shards,
 };
 use crate::stream::relay;
@@ -39,19 +51,16 @@ const TRIES_MAX: usize = 3;
 /// Most copies of requests at the same time; further requests are not copied.
 const COPIES_MAX: usize = 1024;
 
-/// The client of a request, and the port to which it is connected.
+/// The other end of a connection.
 #[derive(Debug)]
 pub(super) struct Caller {
-    /// The client's address.
-    pub(super) address: IpAddr,
-    /// The port at which the proxy listens.
-    pub(super) port: u16,
-    /// The number of this port in Gateways.
+    /// The peer, or the client that it named by the PROXY protocol.
+    pub(super) client: Client,
+    /// The number in Gateways of the port at which the proxy listens.
     pub(super) number: u16,
-    /// Whether the connection uses TLS.
-    pub(super) is_tls: bool,
-    /// The headers about the client for pods.
-    pub(super) headers: CallerHeaders,
+    /// Whether a load balancer named the client by the PROXY protocol.
+    pub(super) is_relayed: bool,
+    pub(super) certificate: ClientCertificate,
 }
 
 /// The newest table for one worker, whose requests write no count of owners that others share.
@@ -70,6 +79,11 @@ pub(super) struct Forwarder {
     https_port: AtomicU16,
     /// Limits the copies of requests at the same time.
     copies: Arc<Semaphore>,
+    pub(super) options: Options,
+    /// The value of `Strict-Transport-Security`.
+    hsts: Option<HeaderValue>,
+    passwords: PasswordChecker,
+    resolver: Resolver,
 }
 
 /// The status and text of an answer that comes from the proxy instead of a pod.
@@ -86,6 +100,10 @@ const NO_ENDPOINT: Failure =
 const UNREACHABLE: Failure = Failure(StatusCode::BAD_GATEWAY, "no pod could be reached");
 const BROKEN_OFF: Failure =
     Failure(StatusCode::BAD_GATEWAY, "the pod ended the connection without an answer");
+const TOO_BUSY: Failure =
+    Failure(StatusCode::SERVICE_UNAVAILABLE, "too many passwords wait to be checked");
+const NO_VERDICT: Failure =
+    Failure(StatusCode::INTERNAL_SERVER_ERROR, "the service for authentication does not answer");
 const TOO_SLOW: Failure = Failure(StatusCode::GATEWAY_TIMEOUT, "the pod did not answer in time");
 
 impl From<Failure> for Response<Answer> {
@@ -100,10 +118,13 @@ impl From<Failure> for Response<Answer> {
 }
 
 impl Forwarder {
-    pub(super) fn new(counts: Arc<Counts>) -> Self {
+    pub(super) fn new(counts: Arc<Counts>, options: Options) -> Self {
         let (turn, https_port) = (AtomicUsize::new(0), AtomicU16::new(443));
         let copies = Arc::new(Semaphore::new(COPIES_MAX));
-        Self { tables: Shards::default(), counts, pool: Pool::default(), turn, https_port, copies }
+        let hsts = format!("max-age={}; includeSubDomains", options.hsts_seconds);
+        let hsts = hsts.parse().ok().filter(|_| options.hsts_seconds > 0);
+        let (tables, pool, passwords, resolver) = Default::default();
+        Self { tables, counts, pool, turn, https_port, copies, options, hsts, passwords, resolver }
     }
 
     pub(super) fn set_table(&self, table: &Arc<Table>) {
@@ -124,10 +145,24 @@ impl Forwarder {
         if request.version() == Version::HTTP_2 {
             headers::join_cookies(request.headers_mut());
         }
-        let (response, route) = match self.decide(caller, &request) {
+        let client = if self.options.trusts(caller.client.address) {
+            Cow::Owned(caller.client.behind(request.headers(), |other| self.options.trusts(other)))
+        } else {
+            Cow::Borrowed(&caller.client)
+        };
+        let table = self.tables.own().lock().clone();
+        let mut decision = self.decide(&table.0, caller, &client, &request, false);
+        if let Ok((_, Decision::Check(check))) = decision {
+            decision = match Box::pin(self.passwords.run(check)).await {
+                Some(()) => self.decide(&table.0, caller, &client, &request, true),
+                None => Err(TOO_BUSY),
+            };
+        }
+        drop(table);
+        let (mut response, route) = match decision {
             Ok((host, Decision::Forward(forward))) => {
                 let changes = forward.changes.as_deref();
-                let carry = || self.carry(&forward, host, caller, request);
+                let carry = || self.carry(&forward, host, caller, &client, request);
                 let carried = match changes.and_then(|changes| changes.duration_max) {
                     // In a box, so that the future of every other request is smaller.
                     Some(max) => Box::pin(timeout(max, carry())).await.unwrap_or(Err(TOO_SLOW)),
@@ -147,8 +182,14 @@ impl Forwarder {
                 (response, answer.route)
             }
             Ok((_, Decision::Proof(text))) => (Response::new(Answer::words(text)), None),
+            Ok((_, Decision::Check(_))) => (TOO_BUSY.into(), None),
             Err(failure) => (failure.into(), None),
         };
+        if let Some(hsts) = self.hsts.as_ref().filter(|_| client.is_tls)
+            && route.as_ref().is_some_and(|route| route.ingress.is::<Ingress>())
+        {
+            response.headers_mut().entry(STRICT_TRANSPORT_SECURITY).or_insert(hsts.clone());
+        }
         self.counts.count(route.as_deref(), response.status().as_u16(), began.elapsed());
         response
     }
@@ -156,30 +197,36 @@ impl Forwarder {
     /// The host that a request names, and the decision of the routes about the request.
     fn decide(
         &self,
+        table: &Table,
         caller: &Caller,
+        client: &Client,
         request: &Request<Incoming>,
+        is_password_checked: bool,
     ) -> Result<(HeaderValue, Decision), Failure> {
         if request.method() == Method::CONNECT {
             return Err(NO_TUNNELS);
         }
         let host = host(request).ok_or(NO_HOST)?;
         let headers = request.headers();
-        let summary = ingress::Request {
-            host: &host_of(host.to_str().unwrap_or_default()),
+        let authority = host.to_str().unwrap_or_default();
+        let is_behind = caller.is_relayed || self.options.trusts(caller.client.address);
+        let decision = table.routes.decide(&ingress::Request {
+            host: &host_of(authority),
+            authority,
             path: &normal_path(request.uri().path()).ok_or(BAD_PATH)?,
             target: request.uri().path_and_query().map_or("/", |target| target.as_str()),
             method: request.method().as_str(),
-            client: caller.address,
-            is_tls: caller.is_tls,
-            https_port: self.https_port.load(Ordering::Relaxed),
-            port: caller.port,
+            client: client.address,
+            is_tls: client.is_tls,
+            // Clients of a load balancer do not reach the ports of this node.
+            https_port: if is_behind { 443 } else { self.https_port.load(Ordering::Relaxed) },
+            port: client.port,
             listener: caller.number,
             header: &|name| headers.get(name).and_then(|value| value.to_str().ok()),
+            certificate: &|rule| caller.certificate.state(rule),
+            is_password_checked,
             random: rand::random(),
-        };
-        // Not under the lock: the check of a password takes milliseconds.
-        let table = self.tables.own().lock().clone();
-        let decision = table.0.routes.decide(&summary);
+        });
         Ok((host, decision))
     }
 
@@ -189,6 +236,7 @@ impl Forwarder {
         forward: &Forward,
         mut host: HeaderValue,
         caller: &Caller,
+        client: &Client,
         mut request: Request<Incoming>,
     ) -> Result<Response<Answer>, Failure> {
         let Forward { route, settings, .. } = forward;
@@ -197,28 +245,49 @@ impl Forwarder {
             return Err(TOO_LARGE);
         }
         let upgrade = headers::upgrade(request.headers()).filter(|_| !route.protocol.is_http2());
-        let client = upgrade.is_some().then(|| on(&mut request));
+        let switch = upgrade.is_some().then(|| on(&mut request));
         let upgrade_is_absent = upgrade.is_none();
         let (mut parts, body) = request.into_parts();
-        headers::prepare(&mut parts.headers, &host, &caller.headers);
-        if let Some(changes) = &forward.changes {
-            if let Some(other) = &changes.host {
-                host = HeaderValue::from_str(other).map_err(|_| NO_HOST)?;
-                parts.headers.insert(HOST, host.clone());
+        headers::prepare(&mut parts.headers, &host, client);
+        if let Some(rule) = &forward.client {
+            headers::remove(&mut parts.headers, &client_certificate::HEADERS);
+            caller.certificate.describe(rule, &mut parts.headers);
+        }
+        let mut cookies = HeaderMap::new();
+        let external = settings.access.external.as_ref();
+        if let Some((auth, external)) = forward.auth.as_deref().zip(external) {
+            headers::remove(&mut parts.headers, &external.response_headers);
+            // In a box, so that the future of every other request is smaller.
+            let verdict = Box::pin(self.authenticate(auth, external, &parts.headers, &host));
+            match verdict.await.ok_or(NO_VERDICT)? {
+                Verdict::Allow(grant) => {
+                    parts.headers.extend(grant.identity);
+                    cookies = grant.cookies;
+                }
+                Verdict::Deny(status, headers) => {
+                    let words = "the service for authentication did not allow the request";
+                    let mut response = Response::from(Failure(status, words));
+                    response.headers_mut().extend(headers);
+                    return Ok(response);
+                }
             }
+        }
+        if settings.access.login.is_some() {
+            parts.headers.remove(AUTHORIZATION);
+        }
+        let changes = forward.changes.as_deref();
+        if let Some(other) = forward.host.as_ref().or(changes.and_then(|c| c.host.as_ref())) {
+            host = HeaderValue::from_str(other).map_err(|_| NO_HOST)?;
+            parts.headers.insert(HOST, host.clone());
+        }
+        if let Some(changes) = changes {
             headers::change(&mut parts.headers, &changes.request_headers);
         }
-        parts.uri = target(&parts, &host, forward).ok_or(BAD_PATH)?;
         if let Some(protocol) = upgrade {
             parts.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
             parts.headers.insert(UPGRADE, protocol);
         }
-        parts.version = Version::HTTP_11;
-        if route.protocol.is_http2() {
-            parts.headers.remove(HOST);
-            parts.version = Version::HTTP_2;
-        }
-        parts.extensions.clear();
+        address(&mut parts, &host, forward).ok_or(BAD_PATH)?;
         let progress = Progress::new();
         let mut body = FromClient::new(body, bytes_max, progress.clone());
         if let Some(changes) = forward.changes.as_ref().filter(|_| upgrade_is_absent) {
@@ -228,7 +297,34 @@ impl Forwarder {
         let (response, lease) =
             sent.map_err(|why| if progress.is_too_large() { TOO_LARGE } else { why })?;
         let silence_max = Duration::from_secs(settings.read_seconds);
-        Ok(answered(response, lease, silence_max, client))
+        let mut response = answered(response, lease, silence_max, switch);
+        if response.status().as_u16() < 400 || external.is_some_and(|e| e.always_sets_cookies) {
+            for (name, cookie) in &cookies {
+                response.headers_mut().append(name, cookie.clone());
+            }
+        }
+        Ok(response)
+    }
+
+    /// Asks a service whether a request with these headers may pass; `None` without an answer.
+    async fn authenticate(
+        &self,
+        auth: &AuthRequest,
+        settings: &ExternalAuth,
+        for_pod: &HeaderMap,
+        own_host: &HeaderValue,
+    ) -> Option<Verdict> {
+        let (mut parts, ()) = Request::new(()).into_parts();
+        parts.method = settings.method.parse().ok()?;
+        parts.headers = external_auth::headers(for_pod, auth)?;
+        let host = auth.forward.host.as_ref().map(|host| host.parse()).transpose().ok()?;
+        let host: HeaderValue = host.unwrap_or_else(|| own_host.clone());
+        parts.headers.insert(HOST, host.clone());
+        address(&mut parts, &host, &auth.forward)?;
+        let progress = Progress::new();
+        let request = Request::from_parts(parts, FromClient::empty(progress.clone()));
+        let (response, _lease) = self.send(&auth.forward, request, &progress).await.ok()?;
+        Some(external_auth::verdict(response.status(), response.headers(), auth, settings))
     }
 
     /// Sends copies of a request to the mirrors of its route, without waiting for their answers.
@@ -236,9 +332,7 @@ impl Forwarder {
         let random = rand::random();
         for mirror in changes.mirrors.iter().filter(|mirror| mirror.takes(random)) {
             let Ok(slot) = self.copies.clone().try_acquire_owned() else { return };
-            let (route, settings) = (mirror.route.clone(), mirror.route.settings.clone());
-            let (target, endpoint, headers) = (None, None, Vec::new());
-            let forward = Forward { route, settings, target, endpoint, headers, changes: None };
+            let forward = Forward::to(mirror.route.clone());
             let progress = Progress::new();
             let request = Request::from_parts(parts.clone(), body.copy(progress.clone()));
             let forwarder = self.clone();
@@ -255,8 +349,11 @@ impl Forwarder {
 
     /// The endpoints to try, in this order. Each request begins with the next endpoint, or with the
     /// endpoint that the client had before.
-    fn endpoints(&self, forward: &Forward) -> Vec<SocketAddr> {
-        let mut endpoints = forward.route.endpoints.clone();
+    async fn endpoints(&self, forward: &Forward) -> Vec<SocketAddr> {
+        let mut endpoints = match &forward.route.external {
+            Some(host) => Box::pin(self.resolver.addresses(host)).await,
+            None => forward.route.endpoints.clone(),
+        };
         if endpoints.len() > 1 {
             let turn = || self.turn.fetch_add(1, Ordering::Relaxed) % endpoints.len();
             let first = forward.endpoint.unwrap_or_else(turn);
@@ -279,14 +376,15 @@ impl Forwarder {
         let settings = &forward.settings;
         let silence_max = Duration::from_secs(settings.read_seconds.max(settings.send_seconds));
         let connect_max = Duration::from_secs(settings.connect_seconds);
-        let endpoints = self.endpoints(forward);
+        let endpoints = self.endpoints(forward).await;
         if endpoints.is_empty() {
             return Err(NO_ENDPOINT);
         }
         for at in endpoints {
-            let endpoint = (at, forward.route.protocol);
+            let name = forward.route.external.as_ref().map(|host| host.name.clone());
+            let endpoint = Endpoint { at, protocol: forward.route.protocol, name };
             loop {
-                let mut lease = match self.pool.lease(endpoint, connect_max).await {
+                let mut lease = match self.pool.lease(&endpoint, connect_max).await {
                     Ok(lease) => lease,
                     Err(error) => {
                         tracing::debug!(event = "endpoint not reached", %at, error);
@@ -331,30 +429,36 @@ fn host(request: &Request<Incoming>) -> Option<HeaderValue> {
     }
 }
 
-/// Adds headers to an answer. Cookies are added to those of the pod; other headers replace the
-/// pod's.
+/// Adds headers to an answer. Cookies and `Vary` are added to those of the pod; other headers
+/// replace the pod's.
 fn add(headers: &mut HeaderMap, more: Vec<(&'static str, String)>) {
     for (name, value) in more {
         let Ok(value) = HeaderValue::from_str(&value) else { continue };
         match name {
-            "set-cookie" => drop(headers.append(name, value)),
+            "set-cookie" | "vary" => drop(headers.append(name, value)),
             name => drop(headers.insert(name, value)),
         }
     }
 }
 
-/// The address in the request to the endpoint: path and query, and for HTTP/2 also the host.
-fn target(parts: &Parts, host: &HeaderValue, forward: &Forward) -> Option<Uri> {
-    let route = &forward.route;
+/// Sets the address and the version of a request for the endpoints of a route. In HTTP/2, the host
+/// is a part of the address. `None` if the address is not valid.
+fn address(parts: &mut Parts, host: &HeaderValue, forward: &Forward) -> Option<()> {
+    let protocol = forward.route.protocol;
     let path = match &forward.target {
         Some(other) => other.parse().ok()?,
         None => parts.uri.path_and_query()?.clone(),
     };
-    if !route.protocol.is_http2() {
-        return Some(Uri::from(path));
+    parts.extensions.clear();
+    if protocol.is_http2() {
+        let uri = Uri::builder().scheme(if protocol.is_tls() { "https" } else { "http" });
+        parts.uri = uri.authority(host.as_bytes()).path_and_query(path).build().ok()?;
+        parts.headers.remove(HOST);
+        parts.version = Version::HTTP_2;
+    } else {
+        (parts.uri, parts.version) = (Uri::from(path), Version::HTTP_11);
     }
-    let scheme = if route.protocol.is_tls() { "https" } else { "http" };
-    Uri::builder().scheme(scheme).authority(host.as_bytes()).path_and_query(path).build().ok()
+    Some(())
 }
 
 /// Makes a pod's answer the answer to the client. When client and pod switch to another protocol,

@@ -1,6 +1,6 @@
 //! Removes, adds and changes the headers of forwarded requests and answers.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use hyper::{
     HeaderMap,
@@ -52,37 +52,97 @@ pub(super) fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// The headers that tell pods about a client. They are written once for each connection.
-#[derive(Debug)]
-pub(super) struct CallerHeaders {
-    address: HeaderValue,
-    port: HeaderValue,
-    scheme: HeaderValue,
+/// The headers about the client, which only the proxy may write.
+const FORWARDED: [&str; 6] = [
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-port",
+    "x-forwarded-proto",
+    "x-forwarded-scheme",
+    "x-real-ip",
+];
+
+/// The client of a request, as pods are told of it.
+#[derive(Clone, Debug)]
+pub(super) struct Client {
+    pub(super) address: IpAddr,
+    /// The port to which it connected.
+    pub(super) port: u16,
+    pub(super) is_tls: bool,
+    /// The host that it named, if a proxy before this one says so.
+    host: Option<HeaderValue>,
+    /// The address and the port as text, written once for each connection.
+    texts: [HeaderValue; 2],
 }
 
-impl CallerHeaders {
-    /// The headers for a client with this address, which is connected to this port.
+impl Client {
     pub(super) fn new(address: IpAddr, port: u16, is_tls: bool) -> Self {
-        let address = HeaderValue::from_str(&address.to_canonical().to_string());
-        Self {
-            address: address.unwrap_or_else(|_| HeaderValue::from_static("")),
-            port: port.into(),
-            scheme: HeaderValue::from_static(if is_tls { "https" } else { "http" }),
+        let text = HeaderValue::from_str(&address.to_string());
+        let texts = [text.unwrap_or_else(|_| HeaderValue::from_static("")), port.into()];
+        Self { address, port, is_tls, host: None, texts }
+    }
+
+    /// The client that this one, a trusted proxy, names in its headers. Each proxy appends the
+    /// address of its peer, so the last address that is not trusted is the first that may lie.
+    pub(super) fn behind(&self, headers: &HeaderMap, trusts: impl Fn(IpAddr) -> bool) -> Self {
+        let list = |name: &str| {
+            let lines = headers.get_all(name).into_iter().rev();
+            lines.flat_map(|line| line.to_str().unwrap_or_default().rsplit(',').map(str::trim))
+        };
+        let parse = |text: &str| {
+            let with_port = || text.parse::<SocketAddr>().ok().map(|socket| socket.ip());
+            text.parse::<IpAddr>().ok().or_else(with_port).map(|address| address.to_canonical())
+        };
+        let mut address = self.address;
+        for earlier in list("x-forwarded-for").map_while(parse) {
+            address = earlier;
+            if !trusts(earlier) {
+                break;
+            }
         }
+        let is_tls = list("x-forwarded-proto").next().map(|s| s.eq_ignore_ascii_case("https"));
+        let usual_port = is_tls.map_or(self.port, |is_tls| if is_tls { 443 } else { 80 });
+        let port = list("x-forwarded-port").next().and_then(|port| port.parse().ok());
+        let host = list("x-forwarded-host").next().and_then(|host| host.parse().ok());
+        Self {
+            host,
+            ..Self::new(address, port.unwrap_or(usual_port), is_tls.unwrap_or(self.is_tls))
+        }
+    }
+}
+
+/// Removes headers, also where a name has `_` for `-`: many servers read both as the same.
+pub(super) fn remove(headers: &mut HeaderMap, names: &[impl AsRef<str>]) {
+    let is_named = |own: &&HeaderName| {
+        let own = || own.as_str().bytes().map(|byte| if byte == b'_' { b'-' } else { byte });
+        names.iter().any(|name| own().eq(name.as_ref().replace('_', "-").bytes()))
+    };
+    let named: Vec<HeaderName> = headers.keys().filter(is_named).cloned().collect();
+    for name in named {
+        headers.remove(name);
     }
 }
 
 /// Makes a client's headers the headers of the request to a pod. The headers about the client are
 /// replaced, because the client may have forged them.
-pub(super) fn prepare(headers: &mut HeaderMap, host: &HeaderValue, caller: &CallerHeaders) {
+pub(super) fn prepare(headers: &mut HeaderMap, host: &HeaderValue, client: &Client) {
     strip(headers);
-    let CallerHeaders { address, port, scheme } = caller;
+    // CGI would make it the variable HTTP_PROXY.
+    headers.remove(const { HeaderName::from_static("proxy") });
+    if headers.keys().any(|name| name.as_str().contains('_')) {
+        remove(headers, &FORWARDED);
+    }
+    let [address, port] = &client.texts;
+    let scheme = &HeaderValue::from_static(if client.is_tls { "https" } else { "http" });
     let added = [
         (const { HeaderName::from_static("x-forwarded-for") }, address),
         (const { HeaderName::from_static("x-real-ip") }, address),
         (const { HeaderName::from_static("x-forwarded-proto") }, scheme),
         (const { HeaderName::from_static("x-forwarded-scheme") }, scheme),
-        (const { HeaderName::from_static("x-forwarded-host") }, host),
+        (
+            const { HeaderName::from_static("x-forwarded-host") },
+            client.host.as_ref().unwrap_or(host),
+        ),
         (const { HeaderName::from_static("x-forwarded-port") }, port),
     ];
     headers.reserve(added.len() + 1);

@@ -9,6 +9,9 @@
 //! |---|---|
 //! | `listener` | accepts connections, with and without TLS |
 //! | `certificates` | chooses the certificate for each client |
+//! | `proxy_protocol` | reads which client a load balancer names |
+//! | `client_certificate`, `passwords`, `external_auth` | check who a client is |
+//! | `resolver` | looks up servers outside the cluster |
 //! | `forward` | forwards requests to endpoints, and the answers to clients |
 //! | `headers` | removes, adds and changes headers |
 //! | `pool` | keeps connections to endpoints |
@@ -20,12 +23,18 @@
 
 mod body;
 mod certificates;
+mod client_certificate;
 mod counts;
+mod external_auth;
 mod forward;
 mod headers;
 mod listener;
+mod options;
+mod passwords;
 mod pod_tls;
 mod pool;
+mod proxy_protocol;
+mod resolver;
 pub mod stream;
 mod task;
 #[cfg(test)]
@@ -41,18 +50,18 @@ use std::{
 
 use model::Cidr;
 use node::ingress::Routes;
-use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
-    certificates::{Certificates, Table},
+    certificates::{Certificates, Table, Tls},
     forward::Forwarder,
     listener::Listener,
     workers::Workers,
 };
 
 pub use counts::{Counts, Series};
+pub use options::Options;
 pub use pod_tls::pod_connector;
 
 /// The ports for Ingresses, by their numbers in Gateways.
@@ -143,7 +152,7 @@ struct Ports {
     /// The addresses of the ports for HTTP and HTTPS. The ports that only Gateways use have the IP
     /// address of the port for HTTP.
     at: Addresses,
-    tls: Arc<ServerConfig>,
+    tls: Arc<Tls>,
     forwarder: Arc<Forwarder>,
     workers: Arc<Workers>,
     stop: CancellationToken,
@@ -234,13 +243,17 @@ fn beside(at: SocketAddr) -> Option<SocketAddr> {
 impl Ingress {
     /// Starts to listen at these addresses. An address that another program uses is tried again
     /// later, and does not prevent the start.
-    pub fn start(at: Addresses, stop: CancellationToken) -> Result<Self, StartError> {
+    pub fn start(
+        at: Addresses,
+        options: Options,
+        stop: CancellationToken,
+    ) -> Result<Self, StartError> {
         let (table, newest) = watch::channel(Arc::default());
         let (tell, report) = watch::channel(Report::default());
         let tasks = TaskTracker::new();
-        let tls = listener::tls(Certificates::new(newest)?).map_err(trust::Error::from)?;
+        let tls = Tls::new(Certificates::new(newest)?).map_err(trust::Error::from)?;
         let counts = Arc::<Counts>::default();
-        let forwarder = Arc::new(Forwarder::new(counts.clone()));
+        let forwarder = Arc::new(Forwarder::new(counts.clone(), options));
         let workers = Workers::start()?;
         type StateOf = fn(&mut Report) -> &mut PortState;
         let http: StateOf = |report| &mut report.http;

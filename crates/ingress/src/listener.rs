@@ -11,20 +11,21 @@ use hyper_util::{
     server::conn::auto,
 };
 use nix::sys::socket::{setsockopt, sockopt::Ipv6V6Only};
-use rustls::ServerConfig;
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     sync::Semaphore,
     time::{sleep, timeout},
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     HTTPS, PortState,
-    certificates::Certificates,
+    certificates::Tls,
+    client_certificate::ClientCertificate,
     forward::{Caller, Forwarder},
-    headers::CallerHeaders,
+    headers::Client,
+    options::Options,
+    proxy_protocol::{self, Origin},
     workers::Workers,
 };
 use crate::{stream::Duplex, task::InlineTask};
@@ -49,6 +50,9 @@ const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs
 /// Most requests at once on one connection of HTTP/2 (nginx has 128).
 const STREAMS_MAX: u32 = 128;
 
+/// Most bytes of the headers of a request over HTTP/2; tokens in cookies exceed the usual 16 KiB.
+const HEADER_BYTES_MAX: u32 = 64 << 10;
+
 /// Longest time for unfinished requests after the agent has been told to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
@@ -65,7 +69,7 @@ pub(super) struct Listener {
     /// The number of the port in Gateways.
     pub(super) number: u16,
     /// The configuration of TLS; absent for plain HTTP.
-    pub(super) tls: Option<Arc<ServerConfig>>,
+    pub(super) tls: Option<Arc<Tls>>,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) workers: Arc<Workers>,
     pub(super) stop: CancellationToken,
@@ -96,20 +100,19 @@ impl Listener {
                 sleep(Duration::from_millis(10)).await;
                 continue;
             };
-            let (port, number) = (at.port(), self.number);
-            let (address, is_tls) = (from.ip().to_canonical(), self.tls.is_some());
-            let headers = CallerHeaders::new(address, port, is_tls);
-            let caller = Caller { address, port, number, is_tls, headers };
+            let (peer, number) =
+                (Origin { address: from.ip().to_canonical(), port: at.port() }, self.number);
             let (tls, forwarder) = (self.tls.clone(), self.forwarder.clone());
             let (token, stop) = (connections.token(), self.stop.clone());
             self.workers.spawn(async move {
                 let _held = (slot, token);
                 let Ok(stream) = TcpStream::from_std(stream) else { return };
+                let greeting = greet(stream, peer, number, tls, &forwarder.options);
                 let greeted = tokio::select! {
-                    greeted = timeout(GREETING_MAX, greet(stream, tls)) => greeted,
+                    greeted = timeout(GREETING_MAX, greeting) => greeted,
                     () = stop.cancelled() => return,
                 };
-                let Ok(Some((stream, is_http2))) = greeted else { return };
+                let Ok(Some(Greeting { stream, is_http2, caller })) = greeted else { return };
                 if let Err(error) = serve(stream, is_http2, (forwarder, caller), stop).await {
                     tracing::debug!(event = "client's connection ended", %from, %error);
                 }
@@ -176,21 +179,41 @@ async fn serve(
     serving.await
 }
 
-/// The stream of a client's requests, and whether they use HTTP/2; `None` when the connection fails
-/// before the first request.
+/// A connection that is ready for its first request.
+struct Greeting {
+    stream: Box<dyn Duplex>,
+    is_http2: bool,
+    caller: Caller,
+}
+
+/// Reads the header of the PROXY protocol and completes the TLS handshake, where they are due;
+/// `None` when the connection fails before the first request.
 async fn greet(
-    stream: TcpStream,
-    tls: Option<Arc<ServerConfig>>,
-) -> Option<(Box<dyn Duplex>, bool)> {
+    mut stream: TcpStream,
+    peer: Origin,
+    number: u16,
+    tls: Option<Arc<Tls>>,
+    options: &Options,
+) -> Option<Greeting> {
     stream.set_nodelay(true).ok()?;
+    let failed = |error: &io::Error| tracing::debug!(event = "client not greeted", ?peer, %error);
+    let mut relayed = None;
+    if options.proxy_protocol && options.trusts(peer.address) {
+        relayed = proxy_protocol::read(&mut stream).await.inspect_err(failed).ok()?;
+    }
+    let Origin { address, port } = relayed.unwrap_or(peer);
+    let (client, is_relayed) = (Client::new(address, port, tls.is_some()), relayed.is_some());
+    let caller = |certificate| Caller { client, number, is_relayed, certificate };
     let Some(tls) = tls else {
         let mut first = [0; PREFACE.len()];
         let read = stream.peek(&mut first).await.ok().filter(|read| *read > 0)?;
-        return Some((Box::new(stream), first[..read] == *PREFACE));
+        let caller = caller(ClientCertificate::new(Some(Vec::new())));
+        let is_http2 = first[..read] == *PREFACE;
+        return Some(Greeting { stream: Box::new(stream), is_http2, caller });
     };
-    let stream = TlsAcceptor::from(tls).accept(stream).await.ok()?;
+    let (stream, certificate) = tls.accept(stream).await.inspect_err(failed).ok()?;
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-    Some((Box::new(stream), is_http2))
+    Some(Greeting { stream: Box::new(stream), is_http2, caller: caller(certificate) })
 }
 
 fn builder(is_http2: bool) -> auto::Builder<TokioExecutor> {
@@ -202,17 +225,7 @@ fn builder(is_http2: bool) -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(PING.0)
         .keep_alive_timeout(PING.1)
         .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(HEADER_BYTES_MAX)
         .adaptive_window(true);
     if is_http2 { builder.http2_only() } else { builder.http1_only() }
-}
-
-/// The configuration of TLS, with HTTP/2 for clients that support it.
-pub(super) fn tls(certificates: Certificates) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certificates));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(Arc::new(config))
 }

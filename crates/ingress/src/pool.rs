@@ -46,7 +46,14 @@ const IDLE_COUNT_MAX: usize = 64;
 /// Time for which an endpoint that could not be reached is tried last.
 const SHUNNED: Duration = Duration::from_secs(10);
 
-type Endpoint = (SocketAddr, BackendProtocol);
+/// A server, and how to speak to it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Endpoint {
+    pub(super) at: SocketAddr,
+    pub(super) protocol: BackendProtocol,
+    /// The name of a server outside the cluster, for TLS.
+    pub(super) name: Option<Arc<str>>,
+}
 
 /// A connection for requests.
 struct Connection {
@@ -156,10 +163,10 @@ impl Drop for Lease {
             _ => return,
         }
         if connection.is_ready() {
-            self.shard.keep(self.endpoint, connection);
+            self.shard.keep(self.endpoint.clone(), connection);
             return;
         }
-        let (shard, endpoint) = (self.shard.clone(), self.endpoint);
+        let (shard, endpoint) = (self.shard.clone(), self.endpoint.clone());
         // A part of the request or of the answer is still under way.
         spawn(async move {
             if connection.finish().await {
@@ -233,12 +240,17 @@ impl Pool {
     /// A connection to an endpoint: an unused one, or a new one.
     pub(super) async fn lease(
         &self,
-        endpoint: Endpoint,
+        endpoint: &Endpoint,
         connect_max: Duration,
     ) -> Result<Lease, String> {
         let lease = |connection, is_used| {
             let connection = Some(connection);
-            Lease { shard: self.shards.own().clone(), endpoint, connection, is_used }
+            Lease {
+                shard: self.shards.own().clone(),
+                endpoint: endpoint.clone(),
+                connection,
+                is_used,
+            }
         };
         if let Some(connection) = self.waiting(endpoint) {
             return Ok(lease(connection, true));
@@ -248,21 +260,21 @@ impl Pool {
         let connected = connected.unwrap_or_else(|_| Err("no answer in time".to_owned()));
         match &connected {
             Ok(Sender::Http2(requests)) => {
-                self.connections().http2.insert(endpoint, requests.clone());
+                self.connections().http2.insert(endpoint.clone(), requests.clone());
             }
             Ok(Sender::Http1 { .. }) => {}
-            Err(_) => self.shun(endpoint.0),
+            Err(_) => self.shun(endpoint.at),
         }
         Ok(lease(Connection::new(connected?), false))
     }
 
-    fn waiting(&self, endpoint: Endpoint) -> Option<Connection> {
+    fn waiting(&self, endpoint: &Endpoint) -> Option<Connection> {
         let mut known = self.connections();
-        if endpoint.1.is_http2() {
-            let requests = known.http2.get(&endpoint).filter(|requests| !requests.is_closed())?;
+        if endpoint.protocol.is_http2() {
+            let requests = known.http2.get(endpoint).filter(|requests| !requests.is_closed())?;
             return Some(Connection::new(Sender::Http2(requests.clone())));
         }
-        let waiting = known.http1.get_mut(&endpoint)?;
+        let waiting = known.http1.get_mut(endpoint)?;
         while let Some((since, mut connection)) = waiting.pop() {
             if since.elapsed() < IDLE_MAX && connection.is_ready() {
                 return Some(connection);
@@ -308,14 +320,16 @@ impl Pool {
         TcpStream::connect(at).await
     }
 
-    async fn connect(&self, (at, protocol): Endpoint) -> Result<Sender, String> {
+    async fn connect(&self, endpoint: &Endpoint) -> Result<Sender, String> {
+        let Endpoint { at, protocol, .. } = *endpoint;
         let failed = |error: &dyn std::fmt::Display| error.to_string();
         let stream = self.dial(at).await.map_err(|e| failed(&e))?;
         stream.set_nodelay(true).map_err(|e| failed(&e))?;
         let stream: Box<dyn Duplex> = match protocol.is_tls() {
             false => Box::new(stream),
             true => {
-                let name = ServerName::from(at.ip());
+                let name = endpoint.name.as_ref().and_then(|name| name.to_string().try_into().ok());
+                let name = name.unwrap_or_else(|| ServerName::from(at.ip()));
                 let connecting = self.tls()?.connect(name, stream).await;
                 Box::new(connecting.map_err(|e| failed(&e))?)
             }

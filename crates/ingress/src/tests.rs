@@ -1,5 +1,6 @@
 //! The proxy between real clients and real servers on the loopback.
 
+mod access;
 mod backend;
 mod gateway;
 mod http;

@@ -13,7 +13,6 @@ use k8s_openapi::api::{
     },
 };
 use model::Key;
-use regex::{Regex, RegexBuilder};
 use serde_json::Value;
 
 use super::{IngressSettings, Kind, Reason, field::Check, names, pod_defaults::fill};
@@ -31,8 +30,6 @@ pub const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-defaul
 /// Sequences that a path must not contain, because they are other spellings of another path.
 const BAD_IN_PATHS: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const BAD_ENDS_OF_PATHS: [&str; 2] = ["/..", "/."];
-/// Most memory that a compiled expression of a path may use.
-const EXPRESSION_BYTES_MAX: usize = 1 << 20;
 /// Most bytes of the name of a controller.
 const CONTROLLER_BYTES_MAX: usize = 250;
 
@@ -44,7 +41,7 @@ pub fn is_own_ingress<'a>(
     classes: impl Iterator<Item = &'a IngressClass> + Clone,
 ) -> bool {
     let named = |class: &&IngressClass, name: &str| class.metadata.name.as_deref() == Some(name);
-    let class = match class_of(ingress) {
+    let class = match ingress_class(ingress) {
         Some(name) => classes.clone().find(|class| named(class, name)),
         // The newest default class counts, as in Kubernetes.
         None => classes
@@ -61,26 +58,13 @@ pub fn ingress_secrets(ingress: &Ingress) -> BTreeSet<Key> {
     let tls = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
     let names = tls.filter_map(|tls| tls.secret_name.as_deref()).filter(|name| !name.is_empty());
     let tls = names.map(|name| Key::of::<Secret>(namespace, name));
-    tls.chain(IngressSettings::of(ingress).login.map(|login| login.secret)).collect()
-}
-
-/// The regular expression of a path, for an Ingress that uses expressions. It matches from the
-/// start of the path and, as in ingress-nginx, ignores case.
-pub fn path_expression(path: &HTTPIngressPath) -> Result<Regex, String> {
-    let text = path.path.as_deref().unwrap_or("/");
-    let end = if path.path_type == "Exact" { "$" } else { "" };
-    let built = RegexBuilder::new(&format!("^(?:{text}){end}"))
-        .case_insensitive(true)
-        .size_limit(EXPRESSION_BYTES_MAX)
-        .build();
-    built.map_err(|error| {
-        let last = error.to_string();
-        last.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
-    })
+    let access = IngressSettings::of(ingress).access;
+    let (users, authorities) = (access.login.map(|l| l.secret), access.client.map(|c| c.secret));
+    tls.chain(users).chain(authorities).collect()
 }
 
 /// The class that an Ingress names, in its spec or in the older annotation.
-fn class_of(ingress: &Ingress) -> Option<&str> {
+pub fn ingress_class(ingress: &Ingress) -> Option<&str> {
     let class = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_deref());
     let older = || ingress.metadata.annotations.as_ref()?.get(CLASS_ANNOTATION).map(String::as_str);
     class.or_else(older).filter(|name| !name.is_empty())
@@ -111,8 +95,8 @@ impl Kind for Ingress {
             for (name, why) in IngressSettings::warnings(self) {
                 check.warn(format!("metadata.annotations[{name}]"), why);
             }
-            if IngressSettings::of(self).is_regex {
-                warn_of_expressions(&spec, check);
+            for fault in IngressSettings::faults(self) {
+                check.warn(fault.field, fault.message);
             }
         }
         validate_spec(&spec, check);
@@ -180,18 +164,6 @@ fn validate_spec(spec: &IngressSpec, check: &mut Check) {
     }
     if let Some(class) = spec.ingress_class_name.as_deref() {
         check.text("spec.ingressClassName", class, names::dns1123_subdomain(class));
-    }
-}
-
-/// Warns of invalid expressions: such a path gets no requests, while the other paths still work.
-fn warn_of_expressions(spec: &IngressSpec, check: &mut Check) {
-    for (i, rule) in spec.rules.iter().flatten().enumerate() {
-        for (j, path) in rule.http.iter().flat_map(|http| &http.paths).enumerate() {
-            if let Err(why) = path_expression(path) {
-                let why = format!("is no regular expression that can be used: {why}");
-                check.warn(format!("spec.rules[{i}].http.paths[{j}].path"), why);
-            }
-        }
     }
 }
 

@@ -1,28 +1,27 @@
 //! The settings that the annotations of an Ingress give the proxy, in the words of ingress-nginx
 //! (kubernetes.github.io/ingress-nginx/user-guide/nginx-configuration/annotations).
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    net::{IpAddr, Ipv4Addr},
+use k8s_openapi::api::networking::v1::Ingress;
+
+use super::{
+    inert::TEXT,
+    ingress_access::{self, Access},
+    ingress_annotations::{Annotations, PREFIX, is_for_proxy},
+    ingress_paths::invalid_paths,
 };
 
-use k8s_openapi::api::{core::v1::Secret, networking::v1::Ingress};
-use model::Key;
-
-use super::inert::TEXT;
-
-/// The prefix of the annotations that are read.
-const PREFIX: &str = "nginx.ingress.kubernetes.io/";
-
-/// The end of the prefixes of annotations for any proxy.
-const ANY_PREFIX: &str = "ingress.kubernetes.io/";
-
-/// Annotations whose effect the proxy always has: it buffers nothing, and WebSockets need no
-/// setting.
-const MET_ALWAYS: [&str; 12] = [
+/// Annotations whose effect the proxy always has: it buffers and caches nothing, and WebSockets
+/// need no setting.
+const MET_ALWAYS: [&str; 19] = [
+    "auth-cache-duration",
+    "auth-cache-key",
+    "auth-keepalive",
+    "auth-keepalive-requests",
+    "auth-keepalive-share-vars",
+    "auth-keepalive-timeout",
     "client-body-buffer-size",
     "enable-access-log",
+    "enable-global-auth",
     "proxy-buffer-size",
     "proxy-buffering",
     "proxy-buffers-number",
@@ -86,7 +85,7 @@ pub struct IngressSettings {
     pub send_seconds: u64,
     /// Most bytes of a request's body.
     pub body_bytes_max: Option<u64>,
-    /// Whether paths are regular expressions.
+    /// Whether paths are regular expressions, even those that are not rewritten.
     pub is_regex: bool,
     /// The path that is sent to the backend; `$1` is the first group of the rule's expression.
     pub rewrite: Option<String>,
@@ -96,14 +95,12 @@ pub struct IngressSettings {
     pub app_root: Option<String>,
     /// The status and the address of a redirect for all requests.
     pub redirect: Option<(u16, String)>,
-    /// The addresses that may send requests; all when empty.
-    pub allowed: Vec<Network>,
-    /// The addresses that may not send requests.
-    pub denied: Vec<Network>,
+    /// Who may send requests.
+    pub access: Access,
+    /// The `Host` header for the backends, if it differs from the client's.
+    pub upstream_host: Option<String>,
     /// The rights of pages from other sites (CORS).
     pub cors: Option<Cors>,
-    /// The users who may log in.
-    pub login: Option<Login>,
     /// The share of requests that this Ingress takes from the Ingress with the same paths.
     pub canary: Option<Canary>,
     /// The cookie that keeps a client with the same pod.
@@ -138,18 +135,6 @@ pub struct Cors {
     pub max_age_seconds: u64,
 }
 
-/// The users who may log in.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Login {
-    /// The Secret with user names and password hashes.
-    pub secret: Key,
-    /// Whether each key of the Secret is a user name; otherwise its key `auth` holds lines of
-    /// htpasswd.
-    pub is_map: bool,
-    /// The realm that the client shows its user.
-    pub realm: String,
-}
-
 /// The requests that a canary Ingress takes from the Ingress with the same paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Canary {
@@ -173,40 +158,6 @@ pub struct Affinity {
     pub attributes: String,
 }
 
-/// A range of IPv4 or IPv6 addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    base: IpAddr,
-    prefix: u8,
-}
-
-impl Network {
-    /// Reads `10.0.0.0/8`, `fd00::/8` or a single address.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (base, prefix) = text.split_once('/').map_or((text, None), |(b, p)| (b, Some(p)));
-        let base: IpAddr = base.parse().ok()?;
-        let bits = if base.is_ipv4() { 32 } else { 128 };
-        let prefix = prefix.map_or(Some(bits), |p| p.parse().ok()).filter(|p| *p <= bits)?;
-        Some(Self { base, prefix })
-    }
-
-    /// Whether an address is in the range.
-    pub fn contains(&self, address: IpAddr) -> bool {
-        let shared = match (self.base, address.to_canonical()) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        shared >= u32::from(self.prefix)
-    }
-}
-
-impl Default for Network {
-    fn default() -> Self {
-        Self { base: Ipv4Addr::UNSPECIFIED.into(), prefix: 0 }
-    }
-}
-
 impl Default for IngressSettings {
     fn default() -> Self {
         Self {
@@ -220,111 +171,82 @@ impl Default for IngressSettings {
             to_https: ToHttps::WithCertificate,
             app_root: None,
             redirect: None,
-            allowed: Vec::new(),
-            denied: Vec::new(),
+            access: Access::default(),
+            upstream_host: None,
             cors: None,
-            login: None,
             canary: None,
             affinity: None,
         }
     }
 }
 
-impl IngressSettings {
-    /// Reads the annotations of an Ingress; ignores invalid values.
-    pub fn of(ingress: &Ingress) -> Self {
-        Annotations::of(ingress).settings(ingress)
-    }
-
-    /// The annotations for a proxy that have no effect here, each with the reason.
-    pub(crate) fn warnings(ingress: &Ingress) -> Vec<(String, String)> {
-        let mut annotations = Annotations::of(ingress);
-        annotations.settings(ingress);
-        let mut warnings = annotations.wrong;
-        let all = ingress.metadata.annotations.iter().flatten().map(|(name, _)| name);
-        for name in all.filter(|name| name.contains(ANY_PREFIX)) {
-            let own = name.strip_prefix(PREFIX);
-            let is_met = own
-                .is_some_and(|own| MET_ALWAYS.contains(&own) || annotations.obeyed.contains(&own));
-            if !is_met {
-                warnings.push((name.clone(), TEXT.to_owned()));
-            }
-        }
-        warnings
-    }
+/// A rule of an Ingress that cannot be enforced, so that its requests are denied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccessFault {
+    /// The annotation or the path with the rule.
+    pub field: String,
+    /// The problem, its consequence and the remedy.
+    pub message: String,
 }
 
-/// The annotations of an Ingress while they are read.
-struct Annotations<'a> {
-    values: BTreeMap<&'a str, &'a str>,
-    /// The names of all supported annotations, which were looked up.
-    obeyed: Vec<&'static str>,
-    /// Annotations with an invalid value, each with the reason.
-    wrong: Vec<(String, String)>,
+impl IngressSettings {
+    /// Reads the annotations of an Ingress. An invalid value is ignored, unless it may restrict
+    /// access.
+    pub fn of(ingress: &Ingress) -> Self {
+        Annotations::of(ingress).settings()
+    }
+
+    /// The rules for which requests to an Ingress are denied.
+    pub fn faults(ingress: &Ingress) -> Vec<AccessFault> {
+        let mut annotations = Annotations::of(ingress);
+        let settings = annotations.settings();
+        let of_annotations = annotations.unenforced.into_iter().map(|(name, why)| AccessFault {
+            field: format!("metadata.annotations[{name}]"),
+            message: ingress_access::denial(&why),
+        });
+        let paths = invalid_paths(ingress, |path| settings.is_expression(path));
+        let of_paths = paths.into_iter().map(|(field, why)| AccessFault {
+            field,
+            message: format!("{why}, so the requests that it may mean are denied: correct it"),
+        });
+        of_annotations.chain(of_paths).collect()
+    }
+
+    /// The target to which a path of the Ingress is rewritten. As in ingress-nginx, a target that
+    /// equals the path rewrites nothing.
+    pub fn rewrite_of(&self, path: &str) -> Option<&str> {
+        self.rewrite.as_deref().filter(|target| *target != path)
+    }
+
+    /// Whether a path of the Ingress is a regular expression.
+    pub fn is_expression(&self, path: &str) -> bool {
+        self.is_regex || self.rewrite_of(path).is_some()
+    }
+
+    /// The annotations for a proxy that have no effect here and deny nothing, each with the reason.
+    pub(crate) fn warnings(ingress: &Ingress) -> Vec<(String, String)> {
+        let mut annotations = Annotations::of(ingress);
+        annotations.settings();
+        let is_harmless =
+            |name: &&str| annotations.unenforced.iter().all(|(other, _)| other != name);
+        let unused = annotations.unused().map(|(name, _)| name).filter(is_harmless);
+        let unused: Vec<_> = unused.map(|name| (name.to_owned(), TEXT.to_owned())).collect();
+        [annotations.invalid, unused].concat()
+    }
 }
 
 impl<'a> Annotations<'a> {
-    fn of(ingress: &'a Ingress) -> Self {
-        let all = ingress.metadata.annotations.iter().flatten();
-        let ours = all.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value.trim())));
-        let values = ours.filter(|(_, value)| !value.is_empty()).collect();
-        Self { values, obeyed: Vec::new(), wrong: Vec::new() }
-    }
-
-    fn text(&mut self, name: &'static str) -> Option<&'a str> {
-        self.obeyed.push(name);
-        self.values.get(name).copied()
-    }
-
-    fn owned(&mut self, name: &'static str) -> Option<String> {
-        self.text(name).map(str::to_owned)
-    }
-
-    /// The value of an annotation, parsed by `read`. An invalid value is recorded with `wanted`,
-    /// the expected form.
-    fn read<T>(
-        &mut self,
-        name: &'static str,
-        wanted: impl fmt::Display,
-        read: impl Fn(&str) -> Option<T>,
-    ) -> Option<T> {
-        let text = self.text(name)?;
-        let found = read(text);
-        if found.is_none() {
-            let why = format!("{text:?} is not {wanted}, and is passed over");
-            self.wrong.push((format!("{PREFIX}{name}"), why));
-        }
-        found
-    }
-
-    fn flag(&mut self, name: &'static str) -> Option<bool> {
-        self.read(name, "true or false", |text| text.to_ascii_lowercase().parse().ok())
-    }
-
-    fn number(&mut self, name: &'static str) -> Option<u64> {
-        self.read(name, "a number", |text| text.parse().ok())
-    }
-
-    /// A number of seconds above zero: zero would end every request at once.
-    fn seconds(&mut self, name: &'static str, usual: u64) -> u64 {
-        let seconds = |text: &str| text.strip_suffix('s').unwrap_or(text).parse().ok();
-        let read = |text: &str| seconds(text).filter(|seconds| *seconds > 0);
-        self.read(name, "a number of seconds", read).unwrap_or(usual)
-    }
-
-    fn networks(&mut self, name: &'static str) -> Option<Vec<Network>> {
-        self.read(name, "a list of addresses and ranges", |text| {
-            text.split(',').map(|one| Network::parse(one.trim())).collect()
+    /// The annotations for any proxy that have not been read.
+    fn unused(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.unread().filter(|(name, _)| {
+            is_for_proxy(name)
+                && !name.strip_prefix(PREFIX).is_some_and(|own| MET_ALWAYS.contains(&own))
         })
     }
 
-    fn settings(&mut self, ingress: &Ingress) -> IngressSettings {
+    fn settings(&mut self) -> IngressSettings {
         let usual = IngressSettings::default();
-        let rewrite = self.owned("rewrite-target");
-        let is_regex = self.flag("use-regex").unwrap_or(false) || rewrite.is_some();
-        // Some annotations have an older and a newer name.
-        let older = self.networks("whitelist-source-range");
-        IngressSettings {
+        let mut settings = IngressSettings {
             protocol: self.read("backend-protocol", "HTTP, HTTPS, GRPC or GRPCS", protocol),
             connect_seconds: self.seconds("proxy-connect-timeout", usual.connect_seconds),
             read_seconds: self.seconds("proxy-read-timeout", usual.read_seconds),
@@ -332,19 +254,24 @@ impl<'a> Annotations<'a> {
             body_bytes_max: self
                 .read("proxy-body-size", "a size as 8m", bytes)
                 .filter(|bytes| *bytes > 0),
-            is_regex,
-            rewrite,
+            is_regex: self.flag("use-regex").unwrap_or(false),
+            rewrite: self.owned("rewrite-target"),
             to_https: self.https(),
             app_root: self
                 .read("app-root", "a path", |text| text.starts_with('/').then(|| text.to_owned())),
             redirect: self.redirect(),
-            allowed: self.networks("allowlist-source-range").or(older).unwrap_or_default(),
-            denied: self.networks("denylist-source-range").unwrap_or_default(),
+            access: ingress_access::read(self),
+            upstream_host: self.owned("upstream-vhost"),
             cors: self.cors(),
-            login: self.login(ingress),
             canary: self.canary(),
             affinity: self.affinity(),
-        }
+        };
+        let rules = self.unused().filter(|(name, value)| ingress_access::may_restrict(name, value));
+        let why = "may restrict access and is not implemented";
+        let rules: Vec<_> = rules.map(|(name, _)| (name.to_owned(), why.to_owned())).collect();
+        self.unenforced.extend(rules);
+        settings.access.is_closed = !self.unenforced.is_empty();
+        settings
     }
 
     fn https(&mut self) -> ToHttps {
@@ -384,38 +311,6 @@ impl<'a> Annotations<'a> {
             max_age_seconds: self.number("cors-max-age").unwrap_or(1_728_000),
         };
         is_on.then_some(cors)
-    }
-
-    /// The users who may log in. When the Secret cannot be read, no user may: a site that asks for
-    /// a password must not be open.
-    fn login(&mut self, ingress: &Ingress) -> Option<Login> {
-        let kind = self.read("auth-type", "basic, so nobody gets in", |text| {
-            text.eq_ignore_ascii_case("basic").then_some(())
-        });
-        let is_asked = self.values.contains_key("auth-type");
-        let secret = self.text("auth-secret").filter(|_| kind.is_some()).unwrap_or_default();
-        let own = ingress.metadata.namespace.as_deref().unwrap_or_default();
-        let is_map = self
-            .read("auth-secret-type", "auth-file or auth-map", |text| match text {
-                "auth-file" => Some(false),
-                "auth-map" => Some(true),
-                _ => None,
-            })
-            .unwrap_or(false);
-        let realm =
-            self.owned("auth-realm").unwrap_or_else(|| "Authentication Required".to_owned());
-        let name = match secret.split_once('/') {
-            // A user who may write Ingresses in this namespace may lack the right to read Secrets
-            // in the other.
-            Some((namespace, _)) if namespace != own => {
-                let why = "names a Secret of another namespace, so nobody gets in";
-                self.wrong.push((format!("{PREFIX}auth-secret"), why.to_owned()));
-                ""
-            }
-            Some((_, name)) => name,
-            None => secret,
-        };
-        is_asked.then(|| Login { secret: Key::of::<Secret>(own, name), is_map, realm })
     }
 
     fn canary(&mut self) -> Option<Canary> {
@@ -479,6 +374,8 @@ fn bytes(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use expect_test::{Expect, expect};
     use serde_json::json;
 
@@ -514,12 +411,13 @@ mod tests {
             ("permanent-redirect", "https://example.com"),
             ("whitelist-source-range", "10.0.0.0/8, fd00::/8,192.0.2.1"),
         ]));
-        assert_eq!((settings.is_regex, settings.rewrite.as_deref()), (true, Some("/$2")));
+        assert_eq!((settings.is_expression("/a"), settings.rewrite_of("/a")), (true, Some("/$2")));
         assert_eq!((settings.body_bytes_max, settings.read_seconds), (Some(8 << 20), 3600));
         assert_eq!(settings.protocol, Some(BackendProtocol::Http2));
         assert_eq!(settings.to_https, ToHttps::Always);
         assert_eq!(settings.redirect, Some((301, "https://example.com".to_owned())));
-        let allowed = |ip: &str| settings.allowed.iter().any(|n| n.contains(ip.parse().unwrap()));
+        let allowed =
+            |ip: &str| settings.access.allowed.iter().any(|n| n.contains(ip.parse().unwrap()));
         assert!(allowed("10.1.2.3") && allowed("::ffff:10.1.2.3") && allowed("fd12::1"));
         assert!(allowed("192.0.2.1") && !allowed("192.0.2.2") && !allowed("11.0.0.0"));
     }
@@ -530,7 +428,8 @@ mod tests {
             ours(&[("proxy-buffering", "off"), ("ssl-redirect", "false"), ("canary", "true")]);
         warnings(&met, expect![""]);
         let not_met = ingress(&[
-            ("nginx.ingress.kubernetes.io/configuration-snippet", "return 200;"),
+            ("nginx.org/proxy-buffering", "true"),
+            ("nginx.ingress.kubernetes.io/limit-rps", "5"),
             ("nginx.ingress.kubernetes.io/proxy-read-timeout", "soon"),
             ("traefik.ingress.kubernetes.io/router.tls", "true"),
             ("example.com/owner", "me"),
@@ -538,25 +437,86 @@ mod tests {
         warnings(
             &not_met,
             expect![[r#"
-                nginx.ingress.kubernetes.io/proxy-read-timeout "soon" is not a number of seconds, and is passed over
-                nginx.ingress.kubernetes.io/configuration-snippet accepted but not acted on yet
+                nginx.ingress.kubernetes.io/proxy-read-timeout "soon" is not a number of seconds, and is ignored
+                nginx.ingress.kubernetes.io/limit-rps accepted but not acted on yet
+                nginx.org/proxy-buffering accepted but not acted on yet
                 traefik.ingress.kubernetes.io/router.tls accepted but not acted on yet
             "#]],
         );
     }
 
-    /// Must not happen: a site that should ask for a password is open.
+    /// Must not happen: a site with a rule for access is open.
     #[test]
-    fn a_login_that_cannot_be_read_lets_nobody_in() {
-        let secret = |values: &[(&str, &str)]| {
-            IngressSettings::of(&ours(values)).login.map(|login| login.secret.name.to_string())
+    fn a_rule_for_access_that_cannot_be_enforced_closes_the_ingress() {
+        let closed = [
+            ("whitelist-source-range", "10.0.0.0/8,192.168.0.0/16,"),
+            ("allowlist-source-range", "10.0.0.0/33"),
+            ("denylist-source-range", "everybody"),
+            ("auth-type", "digest"),
+            ("auth-type", "basic"),
+            ("auth-url", "login.example/check"),
+            ("auth-url", "http://$http_x_server/check"),
+            ("auth-snippet", "if ($uri = /) { return 403; }"),
+            ("auth-tls-verify-client", "on"),
+            ("auth-tls-secret", "bank/ca"),
+            ("auth-tls-match-cn", "CN=ann"),
+            ("configuration-snippet", "deny all;"),
+            ("server-snippet", "deny all;"),
+            ("enable-modsecurity", "true"),
+        ];
+        let of_others = [
+            ("traefik.ingress.kubernetes.io/router.middlewares", "shop-login@kubernetescrd"),
+            ("traefik.ingress.kubernetes.io/router.entrypoints", "web,internal"),
+            ("traefik.ingress.kubernetes.io/router.tls.options", "shop-mtls@kubernetescrd"),
+            ("ingress.kubernetes.io/whitelist-source-range", "10.0.0.0/8"),
+            ("nginx.org/basic-auth-secret", "users"),
+            ("nginx.com/jwt-key", "key"),
+            ("haproxy.org/allow-list", "10.0.0.0/8"),
+            ("haproxy-ingress.github.io/oauth", "oauth2_proxy"),
+            ("konghq.com/plugins", "key-auth"),
+            ("alb.ingress.kubernetes.io/scheme", "internal"),
+        ];
+        let closed = closed.map(|(name, value)| (format!("{PREFIX}{name}"), value));
+        for (name, value) in closed.iter().map(|(n, v)| (n.as_str(), *v)).chain(of_others) {
+            let site = ingress(&[(name, value)]);
+            assert!(IngressSettings::of(&site).access.is_closed, "{name}");
+            assert_eq!(IngressSettings::faults(&site).len(), 1, "{name}");
+            assert_eq!(IngressSettings::warnings(&site), [], "{name}");
+            let list = format!("example.com/other, {name}");
+            let ignored = ingress(&[(name, value), ("mainstay.io/ignore-annotations", &list)]);
+            assert_eq!(IngressSettings::of(&ignored), IngressSettings::default(), "{name}");
+        }
+        let fault = IngressSettings::faults(&ingress(&of_others[..1])).remove(0);
+        expect!["metadata.annotations[traefik.ingress.kubernetes.io/router.middlewares]: may restrict access and is not implemented, so all requests are denied: correct or remove it, or list it in the annotation mainstay.io/ignore-annotations to serve them without it"].assert_eq(&format!("{}: {}", fault.field, fault.message));
+    }
+
+    #[test]
+    fn annotations_that_restrict_nothing_leave_the_ingress_open() {
+        for annotation in [
+            ("traefik.ingress.kubernetes.io/router.entrypoints", "web, websecure"),
+            ("nginx.ingress.kubernetes.io/enable-modsecurity", "false"),
+            ("nginx.ingress.kubernetes.io/auth-secret", "users"),
+            ("nginx.ingress.kubernetes.io/auth-cache-key", "$remote_user"),
+            ("nginx.ingress.kubernetes.io/auth-tls-verify-client", "off"),
+            ("haproxy.org/cors-allow-origin", "*"),
+            ("alb.ingress.kubernetes.io/scheme", "internet-facing"),
+            ("example.com/author", "ann"),
+        ] {
+            assert!(
+                !IngressSettings::of(&ingress(&[annotation])).access.is_closed,
+                "{annotation:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_login_takes_its_secret_from_its_own_namespace() {
+        let secret = |name: &str| {
+            let settings =
+                IngressSettings::of(&ours(&[("auth-type", "basic"), ("auth-secret", name)]));
+            settings.access.login.map(|login| login.secret.name.to_string())
         };
-        assert_eq!(secret(&[("auth-secret", "users")]), None);
-        assert_eq!(secret(&[("auth-type", "basic"), ("auth-secret", "users")]).unwrap(), "users");
-        let own = [("auth-type", "basic"), ("auth-secret", "shop/users")];
-        assert_eq!(secret(&own).unwrap(), "users");
-        let elsewhere = [("auth-type", "basic"), ("auth-secret", "bank/users")];
-        assert_eq!(secret(&elsewhere).unwrap(), "");
-        assert_eq!(secret(&[("auth-type", "digest"), ("auth-secret", "users")]).unwrap(), "");
+        assert_eq!([secret("users").unwrap(), secret("shop/users").unwrap()], ["users"; 2]);
+        assert_eq!(secret("bank/users"), None);
     }
 }

@@ -41,8 +41,12 @@ mod horizontal_autoscaler;
 mod inert;
 mod info;
 mod ingress;
+mod ingress_access;
+mod ingress_annotations;
 mod ingress_beta;
+mod ingress_hosts;
 mod ingress_key;
+mod ingress_paths;
 mod ingress_settings;
 mod ingress_tls;
 pub mod isolation;
@@ -129,12 +133,18 @@ pub use field::{FieldError, Reason};
 pub use inert::{inert_fields, mounted_volumes};
 pub use info::{KindInfo, ServedAs, Strictness};
 pub use ingress::{
-    DEFAULT_CLASS_ANNOTATION, INGRESS_CONDITION, INGRESS_CONTROLLER, ingress_secrets,
-    is_own_ingress, path_expression,
+    DEFAULT_CLASS_ANNOTATION, INGRESS_CONDITION, INGRESS_CONTROLLER, ingress_class,
+    ingress_secrets, is_own_ingress,
 };
+pub use ingress_access::{
+    Access, AuthUrl, ClientAuth, ClientAuthMode, ExternalAuth, Login, Network,
+};
+pub use ingress_annotations::IGNORED_ANNOTATIONS;
 pub use ingress_beta::modernize;
+pub use ingress_hosts::{HostOwners, RESERVED_HOSTS};
+pub use ingress_paths::{ExpressionError, PathCompiler};
 pub use ingress_settings::{
-    Affinity, BackendProtocol, Canary, Cors, IngressSettings, Login, Network, ToHttps,
+    AccessFault, Affinity, BackendProtocol, Canary, Cors, IngressSettings, ToHttps,
 };
 pub use ingress_tls::{TlsFault, TlsSecret, acme_answers, tls_hosts, tls_secret, validity};
 pub use job_selector::with_own_selector;

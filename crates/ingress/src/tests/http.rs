@@ -152,7 +152,7 @@ async fn a_port_that_is_taken_is_told_and_the_other_one_answers() {
     let taken = TcpListener::bind(any_port()).await.unwrap();
     let at = Addresses { http: taken.local_addr().unwrap(), https: any_port() };
     let stop = tokio_util::sync::CancellationToken::new();
-    let ingress = Ingress::start(at, stop.clone()).unwrap();
+    let ingress = Ingress::start(at, crate::Options::default(), stop.clone()).unwrap();
     let mut report = ingress.report();
     let report = report.wait_for(|report| report.is_tried()).await.unwrap().clone();
     assert!(matches!(report.https, PortState::Open(_)), "{report:?}");

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{Addresses, Ingress, PortState, pod_connector};
+use crate::{Addresses, Ingress, Options, PortState, pod_connector};
 
 /// A proxy that stops when this value is dropped.
 pub(super) struct World {
@@ -46,9 +46,17 @@ impl World {
 
     /// A proxy with this address for HTTP.
     pub(super) async fn at(http: SocketAddr, objects: impl IntoIterator<Item = Value>) -> Self {
+        Self::with(http, Options::default(), objects).await
+    }
+
+    pub(super) async fn with(
+        http: SocketAddr,
+        options: Options,
+        objects: impl IntoIterator<Item = Value>,
+    ) -> Self {
         let stop = CancellationToken::new();
         let at = Addresses { http, https: any_port() };
-        let ingress = Ingress::start(at, stop.clone()).unwrap();
+        let ingress = Ingress::start(at, options, stop.clone()).unwrap();
         let mut report = ingress.report();
         let report = report.wait_for(|report| report.is_tried()).await.unwrap().clone();
         let (http, https) = (open(&report.http), open(&report.https));

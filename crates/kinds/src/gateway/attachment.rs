@@ -16,7 +16,7 @@ use super::{
     GATEWAY_GROUP, Gateway, GatewayClass, Listener, ParentReference, Reference, ReferenceGrant,
     Route,
 };
-use crate::{TlsSecret, tls_secret};
+use crate::{HostOwners, TlsSecret, tls_secret};
 
 /// The controller name in GatewayClasses for which the nodes' own proxy answers.
 pub const GATEWAY_CONTROLLER: &str = "mainstay.io/gateway";
@@ -91,6 +91,7 @@ pub type Attachment = (usize, Vec<String>);
 #[derive(Debug)]
 pub struct Gateways<'a> {
     objects: &'a Objects,
+    owners: HostOwners,
     grants: Vec<(&'a str, &'a ReferenceGrant)>,
     /// The oldest first.
     gateways: Vec<GatewayState<'a>>,
@@ -149,7 +150,8 @@ impl<'a> Gateways<'a> {
     pub fn of(objects: &'a Objects) -> Self {
         let grants = objects.list::<ReferenceGrant>();
         let grants = grants.map(|(object, grant)| (object.key().namespace.as_str(), grant));
-        let mut all = Self { objects, grants: grants.collect(), gateways: Vec::new() };
+        let owners = HostOwners::of(objects.views::<Namespace>());
+        let mut all = Self { objects, owners, grants: grants.collect(), gateways: Vec::new() };
         let class = |gateway: &Gateway| {
             let key = Key::of::<GatewayClass>("", &gateway.spec.gateway_class_name);
             objects.get(&key)?.view::<GatewayClass>()
@@ -194,6 +196,10 @@ impl<'a> Gateways<'a> {
         if !["HTTP", "HTTPS"].contains(&protocol) {
             let text = format!("protocol {protocol} is not served: use HTTP or HTTPS");
             refusal = Some(Fault::new("UnsupportedProtocol", text));
+        } else if let Some(host) = &listener.hostname
+            && let Some(why) = self.owners.refusal(&object.key().namespace, host)
+        {
+            refusal = Some(Fault::new("HostReserved", why));
         } else if protocol == "HTTPS" && gateway.spec.tls.frontend.is_some() {
             // Certificates of clients are not checked, so clients that the author excludes could
             // connect.
@@ -215,7 +221,9 @@ impl<'a> Gateways<'a> {
             group == GATEWAY_GROUP && ROUTE_KINDS.contains(&kind.kind.as_str())
         };
         let kinds = ROUTE_KINDS.into_iter().filter(|name| {
-            policy.is_empty() || policy.iter().filter(is_known).any(|kind| kind.kind == *name)
+            ["HTTP", "HTTPS"].contains(&protocol)
+                && (policy.is_empty()
+                    || policy.iter().filter(is_known).any(|kind| kind.kind == *name))
         });
         let unknown = policy.iter().find(|kind| !is_known(kind));
         let unknown = unknown.map(|kind| {
@@ -296,10 +304,17 @@ impl<'a> Gateways<'a> {
         route: &Route,
         parent: &ParentReference,
     ) -> Option<Result<Vec<Attachment>, Fault>> {
+        let listeners = self.listeners_of(route, parent)?;
+        Some(route.fault().map_or(listeners, Err))
+    }
+
+    /// As [`attach`](Self::attach), whatever the rules of the route are.
+    pub fn listeners_of(
+        &self,
+        route: &Route,
+        parent: &ParentReference,
+    ) -> Option<Result<Vec<Attachment>, Fault>> {
         let state = self.get(&route.gateway_of(parent)?)?;
-        if let Some(fault) = route.fault() {
-            return Some(Err(fault));
-        }
         let name = &parent.name;
         let mut fault = Fault::new(
             "NoMatchingParent",
@@ -335,6 +350,10 @@ impl<'a> Gateways<'a> {
                 continue;
             }
             attachments.push((place, hosts));
+        }
+        let mut hosts = route.spec.hostnames.iter();
+        if let Some(why) = hosts.find_map(|host| self.owners.refusal(&route.key.namespace, host)) {
+            return Some(Err(Fault::new("HostReserved", why)));
         }
         Some(if attachments.is_empty() { Err(fault) } else { Ok(attachments) })
     }

@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use k8s_openapi::jiff;
 use model::{Key, Object};
-use regex::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 
 use super::{
     Fault, GrpcMatch, GrpcRoute, HttpMatch, HttpRoute, ParentReference, PathMatch, RouteRule,
     RouteSpec, ValueMatch,
 };
-
-/// Most bytes of memory for one compiled expression.
-const EXPRESSION_BYTES_MAX: usize = 1 << 20;
+use crate::ingress_paths::{ExpressionError, compile};
 
 /// The filters that the cluster carries out.
 const FILTERS: [&str; 6] = [
@@ -50,7 +48,7 @@ impl Route {
     }
 
     /// The first setting of the rules that the cluster cannot carry out; the route is then not
-    /// attached.
+    /// accepted, and its requests are denied.
     pub fn fault(&self) -> Option<Fault> {
         self.spec.rules.iter().enumerate().find_map(|(i, rule)| {
             let message = rule_problem(rule)?;
@@ -114,13 +112,8 @@ impl ValueMatch {
 }
 
 /// Compiles the regular expression of a route, which must match the whole value.
-pub fn whole_expression(text: &str) -> Result<Regex, String> {
-    let built =
-        RegexBuilder::new(&format!("^(?:{text})$")).size_limit(EXPRESSION_BYTES_MAX).build();
-    built.map_err(|error| {
-        let last = error.to_string();
-        last.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
-    })
+pub fn whole_expression(text: &str) -> Result<Regex, ExpressionError> {
+    compile(&format!("^(?:{text})$"))
 }
 
 /// Reads a duration of the Gateway API (`1h30m`, `500ms`); `None` if it is invalid, or if it is

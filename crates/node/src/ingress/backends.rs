@@ -3,17 +3,38 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
-use k8s_openapi::api::{
-    core::v1::{Service, ServicePort},
-    discovery::v1::EndpointSlice,
-    networking::v1::IngressServiceBackend,
+use k8s_openapi::{
+    api::{
+        core::v1::{Service, ServicePort},
+        discovery::v1::EndpointSlice,
+        networking::v1::IngressServiceBackend,
+    },
+    apimachinery::pkg::util::intstr::IntOrString,
 };
 use kinds::BackendProtocol;
 use model::{Key, Object, Objects};
 
 use crate::rules::{conditions, slices_of};
+
+/// A server outside the cluster, whose addresses the proxy looks up in DNS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExternalHost {
+    /// Its name or address.
+    pub name: Arc<str>,
+    /// Its port.
+    pub port: u16,
+}
+
+/// Where the requests for a port of a Service go.
+#[derive(Debug, Default)]
+pub(super) struct Destination {
+    pub(super) protocol: BackendProtocol,
+    pub(super) endpoints: Vec<SocketAddr>,
+    pub(super) external: Option<ExternalHost>,
+}
 
 /// The Services that Ingresses name, with their EndpointSlices.
 pub(super) struct Backends<'a> {
@@ -24,33 +45,90 @@ pub(super) struct Backends<'a> {
 impl<'a> Backends<'a> {
     /// `services` are the namespaces and names of the needed Services.
     pub(super) fn of(objects: &'a Objects, services: &BTreeSet<(&str, &str)>) -> Self {
+        let aliases = services.iter().filter_map(|(namespace, name)| {
+            service_of_host(objects, external_name(service(objects, namespace, name)?)?)
+        });
+        let services: BTreeSet<(&str, &str)> = services.iter().copied().chain(aliases).collect();
         let mut namespaces: Vec<&str> = services.iter().map(|(namespace, _)| *namespace).collect();
         namespaces.dedup();
         let near = namespaces.into_iter().flat_map(|at| objects.of_kind::<EndpointSlice>(Some(at)));
-        Self { objects, slices: slices_of(services, near.filter_map(Object::view)) }
+        Self { objects, slices: slices_of(&services, near.filter_map(Object::view)) }
     }
 
     pub(super) fn objects(&self) -> &'a Objects {
         self.objects
     }
 
-    /// The protocol of a Service's port, and the endpoints that may answer.
-    pub(super) fn find(
-        &self,
-        namespace: &str,
-        wanted: &IngressServiceBackend,
-    ) -> (BackendProtocol, Vec<SocketAddr>) {
-        let service = self.objects.get(&Key::of::<Service>(namespace, &wanted.name));
-        let service = service.and_then(Object::view::<Service>);
-        let Some(port) = service.and_then(|service| port_of(service, wanted)) else {
-            return Default::default();
+    /// The destination for a port of a Service. One of the type ExternalName need not list it.
+    pub(super) fn find(&self, namespace: &str, wanted: &IngressServiceBackend) -> Destination {
+        let Some(service) = service(self.objects, namespace, &wanted.name) else {
+            return Destination::default();
         };
-        let protocol = port.app_protocol.as_deref().and_then(BackendProtocol::of_port);
-        let name = port.name.as_deref().unwrap_or_default();
-        let slices = self.slices.get(&(namespace, wanted.name.as_str()));
-        let slices = slices.map(Vec::as_slice).unwrap_or_default();
-        (protocol.unwrap_or_default(), usable(slices, name))
+        let port = port_of(service, wanted);
+        let Some(host) = external_name(service) else { return self.pods(service, port) };
+        let number = match port {
+            Some(ServicePort { target_port: Some(IntOrString::Int(target)), .. }) => Some(*target),
+            Some(port) => Some(port.port),
+            None => wanted.port.as_ref().and_then(|port| port.number),
+        };
+        let Some(number) = number.and_then(|number| u16::try_from(number).ok()) else {
+            return Destination::default();
+        };
+        let destination = self.host(host, number);
+        Destination { protocol: protocol_of(port).unwrap_or(destination.protocol), ..destination }
     }
+
+    /// The destination for a host name: the pods of a Service of this cluster, or a server outside.
+    pub(super) fn host(&self, host: &str, port: u16) -> Destination {
+        let Some((namespace, name)) = service_of_host(self.objects, host) else {
+            let external = Some(ExternalHost { name: host.into(), port });
+            return Destination { external, ..Destination::default() };
+        };
+        let Some(service) = service(self.objects, namespace, name) else {
+            return Destination::default();
+        };
+        let mut ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+        self.pods(service, ports.find(|own| own.port == i32::from(port)))
+    }
+
+    fn pods(&self, service: &Service, port: Option<&ServicePort>) -> Destination {
+        let meta = &service.metadata;
+        let slices = meta.namespace.as_deref().zip(meta.name.as_deref());
+        let slices = slices.and_then(|key| self.slices.get(&key));
+        let endpoints = slices
+            .zip(port)
+            .map(|(slices, port)| usable(slices, port.name.as_deref().unwrap_or_default()));
+        let protocol = protocol_of(port).unwrap_or_default();
+        Destination { protocol, endpoints: endpoints.unwrap_or_default(), external: None }
+    }
+}
+
+fn service<'a>(objects: &'a Objects, namespace: &str, name: &str) -> Option<&'a Service> {
+    objects.get(&Key::of::<Service>(namespace, name))?.view()
+}
+
+fn external_name(service: &Service) -> Option<&str> {
+    let spec =
+        service.spec.as_ref().filter(|spec| spec.type_.as_deref() == Some("ExternalName"))?;
+    Some(spec.external_name.as_deref()?.trim_end_matches('.'))
+}
+
+fn protocol_of(port: Option<&ServicePort>) -> Option<BackendProtocol> {
+    BackendProtocol::of_port(port?.app_protocol.as_deref()?)
+}
+
+/// The namespace and name of the Service that a host name stands for. `name.namespace` counts only
+/// if that Service exists, because it is also the form of a domain.
+pub(super) fn service_of_host<'a>(objects: &Objects, host: &'a str) -> Option<(&'a str, &'a str)> {
+    let mut labels = host.split('.');
+    let (name, namespace) = (labels.next()?, labels.next()?);
+    let exists = || service(objects, namespace, name).is_some();
+    let is_service = match labels.next() {
+        Some("svc") => host.ends_with(".svc") || host.ends_with(".local") || exists(),
+        Some(_) => false,
+        None => exists(),
+    };
+    is_service.then_some((namespace, name))
 }
 
 /// The port that an Ingress names, by its name or number.

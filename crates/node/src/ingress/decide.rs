@@ -1,39 +1,20 @@
 //! Decides how one request is handled: the proxy answers it, or forwards it to a pod.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
-use kinds::{Affinity, Canary, IngressSettings, ToHttps};
+use kinds::{
+    Access, Affinity, Canary, ClientAuthMode, ExternalAuth, IngressSettings, Network, ToHttps,
+};
 use model::fnv1a;
-use regex::Captures;
 
-use super::{Changes, Route, Routes, cors, hosts::Match, login};
-
-/// The parts of a request that decide how the request is handled.
-pub struct Request<'a> {
-    /// The host, in the form that [`host_of`](super::host_of) returns.
-    pub host: &'a str,
-    /// The path, in the form that [`normal_path`](super::normal_path) returns.
-    pub path: &'a str,
-    /// The path and query, as the client sent them.
-    pub target: &'a str,
-    /// The method.
-    pub method: &'a str,
-    /// The address of the client.
-    pub client: IpAddr,
-    /// Whether the request came with TLS.
-    pub is_tls: bool,
-    /// The port for requests with TLS.
-    pub https_port: u16,
-    /// The port to which the client connected.
-    pub port: u16,
-    /// The same port in the numbers of Gateways: 80 and 443 stand for the node's ports for
-    /// Ingresses, whatever their numbers are.
-    pub listener: u16,
-    /// Returns the value of a header, by its name in lower case.
-    pub header: &'a dyn Fn(&str) -> Option<&'a str>,
-    /// A random number, by which a canary, a Service or an endpoint is chosen.
-    pub random: u32,
-}
+use super::{
+    Changes, Route, Routes, cors,
+    hosts::Match,
+    login::{self, Admission, PasswordCheck},
+    paths::normal_path,
+    request::{CertificateState, ClientRule, Request},
+    rewrite::{Rewrite, rewrite},
+};
 
 /// The decision about a request.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,6 +25,8 @@ pub enum Decision {
     Answer(Answer),
     /// The proxy answers an ACME server with only this text, whatever else the host serves.
     Proof(String),
+    /// The proxy checks a password, which takes long, and then asks again.
+    Check(PasswordCheck),
 }
 
 /// A request for a pod.
@@ -61,6 +44,40 @@ pub struct Forward {
     pub headers: Vec<(&'static str, String)>,
     /// The changes by the filters of a Gateway's route.
     pub changes: Option<Arc<Changes>>,
+    /// The host for the pod, if it differs from the client's.
+    pub host: Option<String>,
+    /// The rule by which the pod is told of the client's certificate.
+    pub client: Option<Arc<ClientRule>>,
+    /// The request that must be answered with a status of 2xx first.
+    pub auth: Option<Box<AuthRequest>>,
+}
+
+impl Forward {
+    /// An unchanged request to a route.
+    pub fn to(route: Arc<Route>) -> Self {
+        Self {
+            settings: route.settings.clone(),
+            route,
+            target: None,
+            endpoint: None,
+            headers: Vec::new(),
+            changes: None,
+            host: None,
+            client: None,
+            auth: None,
+        }
+    }
+}
+
+/// The request to a service for authentication. It has the client's headers, and no body.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AuthRequest {
+    /// The service, with the host and the target of the request.
+    pub forward: Forward,
+    /// The headers that replace the client's.
+    pub headers: Vec<(String, String)>,
+    /// The address to which the client is redirected after the status 401.
+    pub sign_in: Option<String>,
 }
 
 /// An answer of the proxy itself.
@@ -76,6 +93,24 @@ pub struct Answer {
     pub route: Option<Arc<Route>>,
 }
 
+impl Answer {
+    fn new(status: u16, words: &'static str) -> Self {
+        Self { status, words, headers: Vec::new(), route: None }
+    }
+
+    fn redirect(status: u16, location: String) -> Self {
+        Self { headers: vec![("location", location)], ..Self::new(status, "redirected") }
+    }
+
+    fn too_long() -> Self {
+        Self::new(414, "the address is too long")
+    }
+
+    fn closed() -> Self {
+        Self::new(503, "a rule of this site cannot be enforced; its status says which")
+    }
+}
+
 impl Routes {
     /// Decides how a request is handled. If an Ingress and a route of a Gateway both match, the one
     /// with the more exact host decides; if the hosts are equally exact, the route does.
@@ -84,14 +119,26 @@ impl Routes {
             return Decision::Proof(proof.clone());
         }
         let is_for_ingresses = [80, 443].contains(&request.listener);
-        let by_ingress = is_for_ingresses.then(|| self.hosts.find(request.host, request.path));
-        let by_ingress = by_ingress.flatten();
-        let by_route = self.listeners.find(request);
+        let by_ingress = is_for_ingresses.then(|| self.find(request)).flatten();
+        let by_route = self.listeners.find(request, &self.owners);
         let precision = by_ingress.as_ref().map(|found| found.precision);
         match by_route.filter(|found| Some(found.precision) >= precision) {
             Some(found) => found.decide(request),
-            None => self.decide_by_ingress(by_ingress, request),
+            None => match by_ingress {
+                Some(found) => self.decide_by_ingress(&found, request).unwrap_or_else(|answer| {
+                    Decision::Answer(Answer { route: Some(found.route.clone()), ..answer })
+                }),
+                // Load balancers probe this path without a host.
+                None if request.path == "/healthz" => Decision::Answer(Answer::new(200, "")),
+                None => Decision::Answer(Answer::new(404, "nothing is served at this address")),
+            },
         }
+    }
+
+    /// The route of an Ingress for a request, among those of namespaces that may serve its host.
+    fn find(&self, request: &Request<'_>) -> Option<Match<'_>> {
+        let may_serve = |route: &Route| self.owners.allows(&route.ingress.namespace, request.host);
+        self.hosts.find(request.host, request.path, may_serve)
     }
 
     /// The text that an ACME server expects at a path (RFC 8555, 8.3).
@@ -104,60 +151,122 @@ impl Routes {
 
     /// Decides by an Ingress. A request that the Ingress refuses does not reach its canaries
     /// either.
-    fn decide_by_ingress(&self, found: Option<Match<'_>>, request: &Request<'_>) -> Decision {
-        let Some(found) = found else {
-            let (status, words) = (404, "nothing is served at this address");
-            return Decision::Answer(Answer { status, words, headers: vec![], route: None });
-        };
-        let settings = found.route.settings.clone();
-        let answer = |status, words, headers| {
-            let route = Some(found.route.clone());
-            Decision::Answer(Answer { status, words, headers, route })
-        };
-        let to = |status, location| answer(status, "go there", vec![("location", location)]);
-        if !request.is_tls && self.is_for_https(&settings, request) {
+    fn decide_by_ingress(
+        &self,
+        found: &Match<'_>,
+        request: &Request<'_>,
+    ) -> Result<Decision, Answer> {
+        let settings = &found.route.settings;
+        if !request.is_tls && self.is_for_https(settings, request) {
             let port = match request.https_port {
                 443 => String::new(),
                 port => format!(":{port}"),
             };
-            return to(308, format!("https://{}{port}{}", request.host, request.target));
+            let location = format!("https://{}{port}{}", request.host, request.target);
+            return Err(Answer::redirect(308, location));
         }
-        let is_in =
-            |networks: &[kinds::Network]| networks.iter().any(|n| n.contains(request.client));
-        let is_allowed = settings.allowed.is_empty() || is_in(&settings.allowed);
-        if !is_allowed || is_in(&settings.denied) {
-            return answer(403, "this address may not ask here", vec![]);
-        }
+        check_client(&settings.access, found.client_rule(), request)?;
         let mut headers = match &settings.cors {
-            Some(cors) => cors::headers(cors, (request.header)("origin")),
+            Some(cors) => cors::of_ingress(cors, request),
             None => Vec::new(),
         };
         if settings.cors.is_some() && request.method == "OPTIONS" {
-            return answer(204, "", headers);
+            return Err(Answer { headers, ..Answer::new(204, "") });
         }
-        if let Some(login) = &settings.login
-            && !found.route.users.admit((request.header)("authorization"))
-        {
-            return answer(401, "who are you?", vec![login::challenge(login)]);
+        if let Some(login) = &settings.access.login {
+            match found.route.users.admit((request.header)("authorization")) {
+                Admission::Granted => {}
+                Admission::Unknown(check) if !request.is_password_checked => {
+                    return Ok(Decision::Check(check));
+                }
+                Admission::Unknown(_) | Admission::Denied => {
+                    let headers = vec![login::challenge(login)];
+                    return Err(Answer { headers, ..Answer::new(401, "a password is required") });
+                }
+            }
         }
-        if let Some((status, location)) = &settings.redirect {
-            return to(*status, location.clone());
-        }
-        if let Some(root) = settings.app_root.as_ref().filter(|_| request.path == "/") {
-            return to(302, root.clone());
-        }
-        let target = settings.rewrite.as_ref().map(|rewrite| rewritten(rewrite, &found, request));
-        if let Some(elsewhere) = target.as_ref().filter(|to| to.contains("://")) {
-            return to(302, elsewhere.clone());
-        }
+        let target = target(found, request)?;
         let route = found.canaries().find(|route| is_for_canary(route, request));
         let route = route.unwrap_or(found.route).clone();
+        if route.settings.access.is_closed {
+            return Err(Answer::closed());
+        }
         let endpoint = settings.affinity.as_ref().and_then(|affinity| {
             let (place, cookie) = place(affinity, &route, request)?;
             headers.extend(cookie.map(|cookie| ("set-cookie", cookie)));
             Some(place)
         });
-        Decision::Forward(Forward { route, settings, target, endpoint, headers, changes: None })
+        let auth = settings.access.external.as_ref();
+        let auth = auth.map(|auth| self.auth_request(auth, found.route, request)).transpose()?;
+        Ok(Decision::Forward(Forward {
+            route,
+            settings: settings.clone(),
+            target,
+            endpoint,
+            headers,
+            changes: None,
+            host: settings.upstream_host.as_ref().map(|host| expand(host, request)).transpose()?,
+            client: found.client_rule().cloned(),
+            auth: auth.map(Box::new),
+        }))
+    }
+
+    /// The request that asks a service whether `request` may pass.
+    fn auth_request(
+        &self,
+        auth: &ExternalAuth,
+        route: &Route,
+        request: &Request<'_>,
+    ) -> Result<AuthRequest, Answer> {
+        let target = expand(&auth.url.target, request)?;
+        let forward = match &route.auth_service {
+            Some(service) => {
+                let port = auth.url.port.map(|port| format!(":{port}")).unwrap_or_default();
+                let host = auth.url.host.as_ref().map(|host| format!("{host}{port}"));
+                Forward { host, target: Some(target), ..Forward::to(service.clone()) }
+            }
+            None => self
+                .own_auth_service(&target, request)
+                .ok_or_else(|| Answer::new(500, "no open path of this host serves auth-url"))?,
+        };
+        let mut headers = vec![
+            ("x-original-url".to_owned(), expand("$scheme://$http_host$request_uri", request)?),
+            ("x-original-method".to_owned(), request.method.to_owned()),
+            ("x-sent-from".to_owned(), "nginx-ingress-controller".to_owned()),
+        ];
+        for (name, value) in &auth.request_headers {
+            headers.push((name.clone(), expand(value, request)?));
+        }
+        let sign_in = auth.sign_in.as_ref().map(|page| sign_in(page, &auth.redirect_parameter));
+        let sign_in = sign_in.map(|page| expand(&page, request)).transpose()?;
+        Ok(AuthRequest { forward, headers, sign_in })
+    }
+
+    /// The route for an `auth-url` on the host of the request. It is not resolved in DNS, because
+    /// the client chooses that host.
+    fn own_auth_service(&self, target: &str, request: &Request<'_>) -> Option<Forward> {
+        let path = normal_path(target.split('?').next()?)?;
+        let inner = Request {
+            host: request.host,
+            authority: request.authority,
+            path: &path,
+            target,
+            method: "GET",
+            client: request.client,
+            is_tls: true,
+            https_port: request.https_port,
+            port: request.port,
+            listener: request.listener,
+            header: &|name| (request.header)(name),
+            certificate: &|rule| (request.certificate)(rule),
+            is_password_checked: true,
+            random: request.random,
+        };
+        let found = self.find(&inner).filter(|f| f.route.settings.access.external.is_none())?;
+        let Ok(Decision::Forward(forward)) = self.decide_by_ingress(&found, &inner) else {
+            return None;
+        };
+        Some(Forward { target: forward.target.or_else(|| Some(target.to_owned())), ..forward })
     }
 
     fn is_for_https(&self, settings: &IngressSettings, request: &Request<'_>) -> bool {
@@ -170,48 +279,69 @@ impl Routes {
     }
 }
 
-/// The rewritten path for the pod, with the client's query.
-fn rewritten(rewrite: &str, found: &Match<'_>, request: &Request<'_>) -> String {
-    let path = found.groups(request.path).map_or_else(|| rewrite.to_owned(), |g| fill(rewrite, &g));
-    let query = request.target.split_once('?').map(|(_, query)| query);
-    let (path, own) = path.split_once('?').map_or((path.as_str(), None), |(p, q)| (p, Some(q)));
-    let mut target = if path.contains("://") { path.to_owned() } else { encoded(path) };
-    let queries: Vec<&str> = own.into_iter().chain(query).collect();
-    if !queries.is_empty() {
-        target = format!("{target}?{}", queries.join("&"));
-    }
-    target
+fn expand(template: &str, request: &Request<'_>) -> Result<String, Answer> {
+    request.expand(template, None).ok_or_else(Answer::too_long)
 }
 
-/// Replaces `$2` and the like by the text that the group matched.
-fn fill(rewrite: &str, groups: &Captures<'_>) -> String {
-    let mut filled = String::new();
-    let mut parts = rewrite.split('$');
-    filled.push_str(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.chars().next().and_then(|first| first.to_digit(10)) {
-            Some(number) => {
-                filled.push_str(groups.get(number as usize).map_or("", |group| group.as_str()));
-                filled.push_str(&part[1..]);
-            }
-            None => filled.extend(["$", part]),
-        }
+/// Checks the rules about the client itself: its address and its certificate.
+fn check_client(
+    access: &Access,
+    rule: Option<&Arc<ClientRule>>,
+    request: &Request<'_>,
+) -> Result<(), Answer> {
+    if access.is_closed {
+        return Err(Answer::closed());
     }
-    filled
+    let is_in = |networks: &[Network]| networks.iter().any(|n| n.contains(request.client));
+    if !access.allowed.is_empty() && !is_in(&access.allowed) || is_in(&access.denied) {
+        return Err(Answer::new(403, "this address is not allowed"));
+    }
+    let Some(rule) = rule else { return Ok(()) };
+    let words = match ((request.certificate)(rule), rule.settings.mode) {
+        (CertificateState::NotRequested, _) => {
+            return Err(Answer::new(421, "this host needs a connection of its own"));
+        }
+        (CertificateState::Absent, ClientAuthMode::Required) => "a client certificate is required",
+        (CertificateState::Invalid, ClientAuthMode::Required | ClientAuthMode::Optional) => {
+            "the client certificate is not valid"
+        }
+        _ => return Ok(()),
+    };
+    Err(match &rule.settings.error_page {
+        Some(page) => Answer::redirect(302, expand(page, request)?),
+        None => Answer::new(400, words),
+    })
 }
 
-/// Encodes a path for a request: bytes other than letters, digits and the usual signs become `%XX`.
-pub(super) fn encoded(path: &str) -> String {
-    let mut text = if path.starts_with('/') { String::new() } else { "/".to_owned() };
-    for byte in path.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => text.push(byte.into()),
-            b'-' | b'.' | b'_' | b'~' | b'/' | b':' | b'@' | b'!' | b'$' | b'&' | b'\'' | b'('
-            | b')' | b'*' | b'+' | b',' | b';' | b'=' => text.push(byte.into()),
-            _ => text += &format!("%{byte:02X}"),
-        }
+/// The path and query for the pod, if they differ from the client's; or a redirect.
+fn target(found: &Match<'_>, request: &Request<'_>) -> Result<Option<String>, Answer> {
+    let settings = &found.route.settings;
+    if let Some((status, location)) = &settings.redirect {
+        let location = request.expand(location, found.groups(request.path).as_ref());
+        return Err(location.map_or_else(Answer::too_long, |to| Answer::redirect(*status, to)));
     }
-    text
+    if let Some(root) = settings.app_root.as_ref().filter(|_| request.path == "/") {
+        return Err(Answer::redirect(302, root.clone()));
+    }
+    let Some(template) = found.expression().and_then(|path| settings.rewrite_of(path)) else {
+        return Ok(None);
+    };
+    match rewrite(template, found.groups(request.path).as_ref(), request) {
+        Some(Rewrite::Target(target)) => Ok(Some(target)),
+        Some(Rewrite::Redirect(location)) => Err(Answer::redirect(302, location)),
+        None => Err(Answer::too_long()),
+    }
+}
+
+/// The page for signing in, with a parameter for the address that the client wanted.
+fn sign_in(page: &str, parameter: &str) -> String {
+    let query = page.split_once('?').map(|(_, query)| query);
+    let mut names = query.into_iter().flat_map(|query| query.split('&'));
+    if names.any(|pair| pair.split('=').next() == Some(parameter)) {
+        return page.to_owned();
+    }
+    let separator = if query.is_some() { '&' } else { '?' };
+    format!("{page}{separator}{parameter}=$scheme://$http_host$escaped_request_uri")
 }
 
 /// Whether a canary answers. Headers decide before cookies, and cookies before the random number.

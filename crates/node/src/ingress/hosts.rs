@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use regex::Captures;
+use regex::bytes::Captures;
 
-use super::{Route, paths::PathRule};
+use super::{Route, paths::PathRule, request::ClientRule};
 
 /// Paths by host. The key is `a.example.com`, `*.example.com`, or empty for every host.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,6 +18,9 @@ pub(super) struct Host {
     canaries: Vec<(PathRule, Arc<Route>)>,
     /// The route for requests that match none of the paths.
     rest: Option<Arc<Route>>,
+    /// The first rule for the certificates of clients. As in ingress-nginx, it also holds for the
+    /// Ingresses of the host that have none.
+    client: Option<Arc<ClientRule>>,
 }
 
 /// The route for a request.
@@ -36,11 +39,24 @@ impl<'a> Match<'a> {
         self.rule?.groups(path)
     }
 
-    /// The canaries of the same path.
+    /// The path of the rule as written, if it is a regular expression.
+    pub(super) fn expression(&self) -> Option<&'a str> {
+        match self.rule? {
+            PathRule::Expression(_, text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The rule for the certificate of the client.
+    pub(super) fn client_rule(&self) -> Option<&'a Arc<ClientRule>> {
+        self.route.client.as_ref().or(self.host.client.as_ref())
+    }
+
+    /// The canaries of the same path and the same namespace.
     pub(super) fn canaries(&self) -> impl Iterator<Item = &'a Arc<Route>> {
-        let rule = self.rule;
+        let (rule, namespace) = (self.rule, &self.route.ingress.namespace);
         let same = self.host.canaries.iter().filter(move |(other, _)| Some(other) == rule);
-        same.map(|(_, route)| route)
+        same.map(|(_, route)| route).filter(move |route| route.ingress.namespace == *namespace)
     }
 }
 
@@ -59,33 +75,49 @@ impl Hosts {
 
     /// The route of the longest matching path, from the most exact host that has one; without a
     /// matching path, the route for all other requests.
-    pub(super) fn find(&self, name: &str, path: &str) -> Option<Match<'_>> {
+    pub(super) fn find(
+        &self,
+        name: &str,
+        path: &str,
+        is_eligible: impl Fn(&Route) -> bool,
+    ) -> Option<Match<'_>> {
         let known =
             || candidates(name).filter_map(|name| Some((precision(&name), self.0.get(&name)?)));
-        let by_path = known().find_map(|(precision, host)| host.find(path, precision));
+        let by_path = known().find_map(|(precision, host)| {
+            let mut paths = host.paths.iter();
+            let (rule, route) =
+                paths.find(|(rule, route)| rule.fits(path) && is_eligible(route))?;
+            Some(Match { route, host, rule: Some(rule), precision })
+        });
         let rest = || {
             known().find_map(|(precision, host)| {
-                Some(Match { route: host.rest.as_ref()?, host, rule: None, precision })
+                let route = host.rest.as_ref().filter(|route| is_eligible(route))?;
+                Some(Match { route, host, rule: None, precision })
             })
         };
         by_path.or_else(rest)
+    }
+
+    /// Whether the most exact host for a name has a rule for the certificates of clients.
+    pub(super) fn has_client_rule(&self, name: &str) -> bool {
+        let host = candidates(name).find_map(|name| self.0.get(&name));
+        host.is_some_and(|host| host.client.is_some())
     }
 }
 
 impl Host {
     pub(super) fn put(&mut self, rule: PathRule, route: Arc<Route>) {
-        let is_canary = route.settings.canary.is_some();
-        let list = if is_canary { &mut self.canaries } else { &mut self.paths };
-        list.push((rule, route));
+        if route.settings.canary.is_some() {
+            self.canaries.push((rule, route));
+        } else {
+            self.client = self.client.take().or_else(|| route.client.clone());
+            self.paths.push((rule, route));
+        }
     }
 
     pub(super) fn put_rest(&mut self, route: Arc<Route>) {
+        self.client = self.client.take().or_else(|| route.client.clone());
         self.rest.get_or_insert(route);
-    }
-
-    fn find(&self, path: &str, precision: usize) -> Option<Match<'_>> {
-        let (rule, route) = self.paths.iter().find(|(rule, _)| rule.fits(path))?;
-        Some(Match { route, host: self, rule: Some(rule), precision })
     }
 }
 

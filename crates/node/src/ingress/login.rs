@@ -1,6 +1,9 @@
 //! The users that may log in: names and hashes of passwords, in the format of `htpasswd`.
 
-use std::{collections::BTreeMap, sync::OnceLock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use k8s_openapi::api::core::v1::Secret;
@@ -11,12 +14,55 @@ use sha2::Sha256;
 
 use super::md5_crypt;
 
+/// The highest cost of a bcrypt hash, at which one check takes a quarter of a second. Each further
+/// step doubles that.
+const COST_MAX: u32 = 12;
+
+/// Most bytes of a password, as for `htpasswd`: MD5 hashes it a thousand times.
+const PASSWORD_BYTES_MAX: usize = 255;
+
 /// Users by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Users(BTreeMap<String, User>);
+pub struct Users(BTreeMap<String, Arc<User>>);
+
+/// Whether a name and a password are right.
+pub(super) enum Admission {
+    Granted,
+    Denied,
+    /// Only a slow check can tell.
+    Unknown(PasswordCheck),
+}
+
+/// The check of a password against a bcrypt hash.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PasswordCheck {
+    user: Arc<User>,
+    password: String,
+}
+
+impl PasswordCheck {
+    /// The namespace whose Secret has the hash.
+    pub fn namespace(&self) -> &str {
+        &self.user.namespace
+    }
+
+    /// Hashes the password. A right one is admitted at once from then on.
+    pub fn run(&self) {
+        if bcrypt::verify(&self.password, &self.user.hash).unwrap_or(false) {
+            self.user.password.0.get_or_init(|| Sha256::digest(&self.password).into());
+        }
+    }
+}
+
+impl std::fmt::Debug for PasswordCheck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PasswordCheck").finish_non_exhaustive()
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct User {
+    namespace: String,
     /// The hash of the password.
     hash: String,
     password: FastDigest,
@@ -37,23 +83,27 @@ impl PartialEq for FastDigest {
 impl Eq for FastDigest {}
 
 impl User {
-    fn new(hash: &str) -> Self {
-        Self { hash: hash.to_owned(), password: FastDigest::default() }
+    fn new(namespace: &str, hash: &str) -> Arc<Self> {
+        let (namespace, hash) = (namespace.to_owned(), hash.to_owned());
+        Arc::new(Self { namespace, hash, password: FastDigest::default() })
     }
 
-    fn has(&self, password: &str) -> bool {
+    fn admit(self: &Arc<Self>, password: &str) -> Admission {
+        if password.len() > PASSWORD_BYTES_MAX {
+            return Admission::Denied;
+        }
         if !self.hash.starts_with("$2") {
-            return fits(&self.hash, password);
+            return if fits(&self.hash, password) { Admission::Granted } else { Admission::Denied };
         }
         let digest: [u8; 32] = Sha256::digest(password).into();
+        let cost = self.hash.split('$').nth(2).and_then(|cost| cost.parse::<u32>().ok());
         if self.password.0.get().is_some_and(|known| is_same(known, &digest)) {
-            return true;
+            Admission::Granted
+        } else if cost.is_some_and(|cost| cost <= COST_MAX) {
+            Admission::Unknown(PasswordCheck { user: self.clone(), password: password.to_owned() })
+        } else {
+            Admission::Denied
         }
-        let fits = bcrypt::verify(password, &self.hash).unwrap_or(false);
-        if fits {
-            self.password.0.get_or_init(|| digest);
-        }
-        fits
     }
 }
 
@@ -66,16 +116,17 @@ impl Users {
             Some((name.clone(), String::from_utf8(bytes.0.clone()).ok()?))
         });
         let texts: BTreeMap<String, String> = texts.collect();
+        let user = |hash: &str| User::new(&login.secret.namespace, hash);
         if login.is_map {
-            return Self(texts.into_iter().map(|(n, hash)| (n, User::new(hash.trim()))).collect());
+            return Self(texts.into_iter().map(|(n, hash)| (n, user(hash.trim()))).collect());
         }
         let lines = texts.get("auth").map(|text| text.lines()).into_iter().flatten();
         let users = lines.filter_map(|line| line.trim().split_once(':'));
-        Self(users.map(|(name, hash)| (name.to_owned(), User::new(hash))).collect())
+        Self(users.map(|(name, hash)| (name.to_owned(), user(hash))).collect())
     }
 
     /// Whether an `Authorization` header has the name and password of a user.
-    pub(super) fn admit(&self, authorization: Option<&str>) -> bool {
+    pub(super) fn admit(&self, authorization: Option<&str>) -> Admission {
         let credentials = authorization.and_then(|credentials| {
             let (scheme, text) = credentials.split_once(' ')?;
             let text = scheme.eq_ignore_ascii_case("basic").then(|| STANDARD.decode(text.trim()));
@@ -84,9 +135,9 @@ impl Users {
         let Some((name, password)) =
             credentials.as_ref().and_then(|credentials| credentials.split_once(':'))
         else {
-            return false;
+            return Admission::Denied;
         };
-        self.0.get(name).is_some_and(|user| user.has(password))
+        self.0.get(name).map_or(Admission::Denied, |user| user.admit(password))
     }
 }
 
@@ -119,6 +170,21 @@ pub(super) fn challenge(login: &Login) -> (&'static str, String) {
 mod tests {
     use super::*;
 
+    fn has(user: &Arc<User>, password: &str) -> bool {
+        if let Admission::Unknown(check) = user.admit(password) {
+            check.run();
+        }
+        matches!(user.admit(password), Admission::Granted)
+    }
+
+    #[test]
+    fn an_expensive_hash_is_never_computed() {
+        let hash =
+            |cost| format!("$2y${cost}$c4WoMPo3SXsafkva.HHa6uXQZWr7oboPiC2bT/r7q1BB8I2s0BRqC");
+        assert!(matches!(User::new("shop", &hash(12)).admit("x"), Admission::Unknown(_)));
+        assert!(matches!(User::new("shop", &hash(13)).admit("x"), Admission::Denied));
+    }
+
     /// The examples of httpd.apache.org/docs/2.4/misc/password_encryptions.html.
     #[test]
     fn passwords_fit_the_hashes_that_htpasswd_writes() {
@@ -126,14 +192,14 @@ mod tests {
         let sha = "{SHA}VBPuJHI7uixaa6LQGWx4s+5GKNE=";
         let bcrypt = "$2y$05$c4WoMPo3SXsafkva.HHa6uXQZWr7oboPiC2bT/r7q1BB8I2s0BRqC";
         for hash in [apr1, sha, bcrypt] {
-            let user = User::new(hash);
+            let user = User::new("shop", hash);
             for _ in ["the first time", "from then on"] {
-                assert!(!user.has("mypassword") && !user.has(""), "{hash}");
-                assert!(user.has("myPassword"), "{hash}");
+                assert!(!has(&user, "mypassword") && !has(&user, ""), "{hash}");
+                assert!(has(&user, "myPassword"), "{hash}");
             }
         }
         for unknown in ["", "myPassword", "rqXexS6ZhobKA", "$2y$05$c4WoMPo3SXsafkva.HHa6uXQZWr7o"] {
-            assert!(!User::new(unknown).has("myPassword"), "{unknown}");
+            assert!(!has(&User::new("shop", unknown), "myPassword"), "{unknown}");
         }
     }
 }

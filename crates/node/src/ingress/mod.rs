@@ -13,6 +13,8 @@ mod hosts;
 mod login;
 mod md5_crypt;
 mod paths;
+mod request;
+mod rewrite;
 #[cfg(test)]
 mod tests;
 
@@ -24,21 +26,33 @@ use std::{
 };
 
 use k8s_openapi::api::{
-    core::v1::Secret,
+    core::v1::{Namespace, Secret},
     networking::v1::{Ingress, IngressBackend, IngressClass, IngressRule},
 };
-use kinds::{acme_answers, is_own_ingress, tls_hosts, tls_secret};
+use kinds::{
+    AuthUrl, ClientAuth, HostOwners, PathCompiler, acme_answers, is_own_ingress, tls_hosts,
+    tls_secret,
+};
 use model::{Key, Object, Objects};
 
-use self::{backends::Backends, gateway::Listeners, hosts::Hosts, paths::PathRule};
+use self::{
+    backends::{Backends, Destination, service_of_host},
+    gateway::Listeners,
+    hosts::Hosts,
+    paths::PathRule,
+};
 
-pub use decide::{Answer, Decision, Forward, Request};
+pub use backends::ExternalHost;
+pub use decide::{Answer, AuthRequest, Decision, Forward};
 pub use gateway::{Changes, Mirror};
 pub use hosts::host_of;
 pub use kinds::gateway::{Header, HeaderChanges};
-pub use kinds::{BackendProtocol, INGRESS_CONDITION, IngressSettings, TlsSecret};
-pub use login::Users;
+pub use kinds::{
+    BackendProtocol, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network, TlsSecret,
+};
+pub use login::{PasswordCheck, Users};
 pub use paths::normal_path;
+pub use request::{CertificateState, ClientRule, Request};
 
 /// The route for one path of one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +70,29 @@ pub struct Route {
     pub settings: Arc<IngressSettings>,
     /// The users that may log in, if the settings ask for a login.
     pub users: Arc<Users>,
+    /// The server that answers in place of endpoints.
+    pub external: Option<ExternalHost>,
+    /// The certificates that clients must show.
+    pub client: Option<Arc<ClientRule>>,
+    /// The service of `auth-url`, unless it is on the host of the request.
+    pub auth_service: Option<Arc<Route>>,
+}
+
+impl Route {
+    /// A route without users, rules for certificates, and a service for authentication.
+    fn new(ingress: &Key, service: &str, settings: &Arc<IngressSettings>, to: Destination) -> Self {
+        Self {
+            ingress: ingress.clone(),
+            service: service.to_owned(),
+            protocol: settings.protocol.unwrap_or(to.protocol),
+            endpoints: to.endpoints,
+            settings: settings.clone(),
+            users: Arc::default(),
+            external: to.external,
+            client: None,
+            auth_service: None,
+        }
+    }
 }
 
 /// The certificate of a host.
@@ -77,6 +114,8 @@ pub struct Routes {
     listeners: Listeners,
     /// The answers to an ACME server, by token.
     answers: BTreeMap<String, String>,
+    /// The namespaces that may serve reserved hosts.
+    owners: HostOwners,
 }
 
 impl Routes {
@@ -92,14 +131,21 @@ impl Routes {
             .filter(|(_, ingress)| is_own_ingress(ingress, classes.iter().copied()))
             .collect();
         ingresses.sort_by_key(|(key, ingress)| (born(ingress), *key));
+        let settings: Vec<_> =
+            ingresses.iter().map(|(_, ingress)| Arc::new(IngressSettings::of(ingress))).collect();
         let services = ingresses.iter().flat_map(|(key, ingress)| {
             service_names(ingress).map(|service| (key.namespace.as_str(), service))
         });
-        let backends = Backends::of(objects, &services.collect());
+        let auth_services = settings.iter().filter_map(|settings| {
+            service_of_host(objects, settings.access.external.as_ref()?.url.host.as_ref()?)
+        });
+        let backends = Backends::of(objects, &services.chain(auth_services).collect());
+        let owners = HostOwners::of(objects.views::<Namespace>());
         let (mut hosts, mut certificates) = (Hosts::default(), BTreeMap::new());
-        for (key, ingress) in ingresses {
-            put(&mut hosts, key, ingress, &backends);
-            for (host, secret) in tls_hosts(ingress) {
+        for ((key, ingress), settings) in ingresses.iter().zip(&settings) {
+            let may_serve = |host: &str| owners.allows(&key.namespace, host);
+            put(&mut hosts, ingress, &base_route(key, settings, &backends), &backends, may_serve);
+            for (host, secret) in tls_hosts(ingress).into_iter().filter(|(h, _)| may_serve(h)) {
                 if let Some(certificate) = certificate(secret.as_ref(), objects) {
                     certificates.entry(host).or_insert(certificate);
                 }
@@ -107,7 +153,12 @@ impl Routes {
         }
         hosts.sort();
         let (listeners, answers) = (Listeners::of(objects), answers(objects));
-        Self { hosts, certificates, listeners, answers }
+        Self { hosts, certificates, listeners, answers, owners }
+    }
+
+    /// Whether a client that connects to a host is asked for a certificate.
+    pub fn requests_certificate(&self, host: &str) -> bool {
+        self.hosts.has_client_rule(host)
     }
 
     /// The certificate for a host; `None` if no Ingress has a readable one.
@@ -169,40 +220,83 @@ fn service_names(ingress: &Ingress) -> impl Iterator<Item = &str> {
     backends.filter_map(|backend| Some(backend.service.as_ref()?.name.as_str()))
 }
 
-/// Adds the routes of one Ingress. Its default backend gets the requests that match none of the
-/// paths of its hosts, or all requests if it has no rules.
-fn put(hosts: &mut Hosts, key: &Key, ingress: &Ingress, backends: &Backends<'_>) {
-    let settings = Arc::new(IngressSettings::of(ingress));
-    let users = settings.login.as_ref().map(|login| Users::of(login, backends.objects()));
-    let users = Arc::new(users.unwrap_or_default());
-    let route = |backend: &IngressBackend| {
-        let service = backend.service.as_ref()?;
-        let (protocol, endpoints) = backends.find(&key.namespace, service);
-        Some(Arc::new(Route {
-            ingress: key.clone(),
-            service: service.name.clone(),
-            protocol: settings.protocol.unwrap_or(protocol),
-            endpoints,
-            settings: settings.clone(),
-            users: users.clone(),
-        }))
+/// What all routes of an Ingress share.
+fn base_route(key: &Key, settings: &Arc<IngressSettings>, backends: &Backends<'_>) -> Route {
+    let (access, objects) = (&settings.access, backends.objects());
+    let users = access.login.as_ref().map(|login| Users::of(login, objects));
+    let auth_url = access.external.as_ref().map(|auth| &auth.url);
+    Route {
+        users: Arc::new(users.unwrap_or_default()),
+        client: access.client.as_ref().map(|client| Arc::new(client_rule(client, objects))),
+        auth_service: auth_url.and_then(|url| auth_service(key, url, backends)).map(Arc::new),
+        ..Route::new(key, "", settings, Destination::default())
+    }
+}
+
+fn client_rule(settings: &ClientAuth, objects: &Objects) -> ClientRule {
+    let secret = objects.get(&settings.secret).and_then(Object::view::<Secret>);
+    let data = |name: &str| {
+        let bytes = secret.and_then(|secret| secret.data.as_ref()?.get(name));
+        bytes.map(|bytes| bytes.0.clone()).unwrap_or_default()
     };
-    let mut names = BTreeSet::new();
+    let (authorities, revocations) = (data("ca.crt"), data("ca.crl"));
+    ClientRule { settings: settings.clone(), authorities, revocations }
+}
+
+fn auth_service(key: &Key, url: &AuthUrl, backends: &Backends<'_>) -> Option<Route> {
+    let host = url.host.as_ref()?;
+    let (protocol, port) =
+        if url.is_tls { (BackendProtocol::Https, 443) } else { (BackendProtocol::Http, 80) };
+    let destination = Destination { protocol, ..backends.host(host, url.port.unwrap_or(port)) };
+    Some(Route::new(key, host, &Arc::default(), destination))
+}
+
+/// Adds the routes of one Ingress. Its default backend gets the requests that match none of the
+/// paths of its hosts, or all requests if it has no rules. Every path gets a route, so that its
+/// requests never go to that of another Ingress.
+fn put(
+    hosts: &mut Hosts,
+    ingress: &Ingress,
+    base: &Route,
+    backends: &Backends<'_>,
+    may_serve: impl Fn(&str) -> bool,
+) {
+    let route = |backend: &IngressBackend| {
+        let Some(service) = &backend.service else { return Arc::new(base.clone()) };
+        let destination = backends.find(&base.ingress.namespace, service);
+        let Route { users, client, auth_service, .. } = base.clone();
+        let route = Route::new(&base.ingress, &service.name, &base.settings, destination);
+        Arc::new(Route { users, client, auth_service, ..route })
+    };
+    let closed = || {
+        let mut settings = IngressSettings::clone(&base.settings);
+        settings.access.is_closed = true;
+        Arc::new(Route { settings: Arc::new(settings), ..base.clone() })
+    };
+    let (mut names, mut compiler) = (BTreeSet::new(), PathCompiler::default());
     for rule in rules(ingress) {
         let host = rule.host.as_deref().unwrap_or_default().to_ascii_lowercase();
         for path in rule.http.iter().flat_map(|http| &http.paths) {
-            let rule = PathRule::of(path, settings.is_regex);
-            if let Some((rule, route)) = rule.zip(route(&path.backend)) {
+            let text = path.path.as_deref().unwrap_or_default();
+            let rule = if base.settings.is_expression(text) {
+                PathRule::expression(text, compiler.compile(path).ok())
+            } else {
+                PathRule::plain(path)
+            };
+            let is_invalid = matches!(rule, PathRule::Start(..));
+            if may_serve(&host) {
+                let route = if is_invalid { closed() } else { route(&path.backend) };
                 hosts.host(&host).put(rule, route);
             }
         }
         names.insert(host);
     }
-    let Some(rest) = default_backend(ingress).and_then(route) else { return };
+    let Some(rest) = default_backend(ingress).map(route) else { return };
     if names.is_empty() {
         names.insert(String::new());
     }
-    names.iter().for_each(|host| hosts.host(host).put_rest(rest.clone()));
+    let names = names.iter().filter(|host| may_serve(host));
+    names.for_each(|host| hosts.host(host).put_rest(rest.clone()));
 }
 
 /// Writes one route per line, for tests.

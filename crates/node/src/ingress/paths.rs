@@ -3,7 +3,7 @@
 use std::{borrow::Cow, cmp::Reverse, fmt};
 
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
-use regex::{Captures, Regex};
+use regex::bytes::{Captures, Regex};
 
 /// A rule for the path of a request.
 #[derive(Clone, Debug)]
@@ -13,8 +13,11 @@ pub(super) enum PathRule {
     /// The path must be equal to this one or lie below it, element by element. Stored without a
     /// final slash.
     Prefix(String),
-    /// The path must match the regular expression.
-    Expression(Regex),
+    /// The path must match the regular expression, which its author wrote as the text.
+    Expression(Regex, String),
+    /// The path must begin with the first text, in any case. It stands for an invalid expression,
+    /// which is the second text.
+    Start(String, String),
 }
 
 impl PartialEq for PathRule {
@@ -22,29 +25,39 @@ impl PartialEq for PathRule {
         match (self, other) {
             (Self::Exact(one), Self::Exact(other)) => one == other,
             (Self::Prefix(one), Self::Prefix(other)) => one == other,
-            (Self::Expression(one), Self::Expression(other)) => one.as_str() == other.as_str(),
+            (Self::Expression(one, _), Self::Expression(other, _)) => {
+                one.as_str() == other.as_str()
+            }
+            (Self::Start(_, one), Self::Start(_, other)) => one == other,
             _ => false,
         }
     }
 }
 
 impl PathRule {
-    /// Reads the path of an Ingress. `ImplementationSpecific` is a prefix here. `None` for an
-    /// invalid regular expression, of which the author was warned.
-    pub(super) fn of(path: &HTTPIngressPath, is_regex: bool) -> Option<Self> {
+    /// Reads a path of an Ingress that is no expression. `ImplementationSpecific` is a prefix here.
+    pub(super) fn plain(path: &HTTPIngressPath) -> Self {
         let text = path.path.as_deref().unwrap_or_default();
-        Some(match path.path_type.as_str() {
-            _ if is_regex => Self::Expression(kinds::path_expression(path).ok()?),
+        match path.path_type.as_str() {
             "Exact" => Self::Exact(text.to_owned()),
             _ => Self::Prefix(text.trim_end_matches('/').to_owned()),
-        })
+        }
+    }
+
+    /// The rule for an expression. One that could not be compiled gets all paths that it might
+    /// match, so that their requests can be denied.
+    pub(super) fn expression(text: &str, compiled: Option<Regex>) -> Self {
+        match compiled {
+            Some(compiled) => Self::Expression(compiled, text.to_owned()),
+            None => Self::Start(literal_start(text).to_owned(), text.to_owned()),
+        }
     }
 
     /// The texts that the groups of a regular expression matched.
     pub(super) fn groups<'a>(&self, path: &'a str) -> Option<Captures<'a>> {
         match self {
-            Self::Expression(expression) => expression.captures(path),
-            Self::Exact(_) | Self::Prefix(_) => None,
+            Self::Expression(expression, _) => expression.captures(path.as_bytes()),
+            Self::Exact(_) | Self::Prefix(_) | Self::Start(..) => None,
         }
     }
 
@@ -55,18 +68,37 @@ impl PathRule {
                 let below = path.strip_prefix(prefix.as_str());
                 below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             }
-            Self::Expression(expression) => expression.is_match(path),
+            Self::Expression(expression, _) => expression.is_match(path.as_bytes()),
+            Self::Start(start, _) => {
+                path.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start))
+            }
         }
     }
 
-    /// The order in which rules are tried: exact paths first, then the longest.
+    /// The order in which rules are tried: exact paths first, then the longest as written.
     pub(super) fn rank(&self) -> (bool, Reverse<usize>) {
         match self {
             Self::Exact(path) => (false, Reverse(path.len())),
-            Self::Prefix(path) => (true, Reverse(path.len())),
-            Self::Expression(path) => (true, Reverse(path.as_str().len())),
+            Self::Prefix(path) => (true, Reverse(path.len().max(1))),
+            Self::Expression(_, text) | Self::Start(_, text) => (true, Reverse(text.len())),
         }
     }
+}
+
+/// The text with which every match of an expression begins.
+fn literal_start(expression: &str) -> &str {
+    let mut depth = 0;
+    let has_branches = expression.chars().any(|c| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        c == '|' && depth <= 0
+    });
+    let text = if has_branches { "" } else { expression.trim_start_matches('^') };
+    let end = text.find(|c| r"\.+*?()|[]{}^$".contains(c)).unwrap_or(text.len());
+    let mut start = text[..end].chars();
+    if text[end..].starts_with(['?', '*', '{']) {
+        start.next_back();
+    }
+    start.as_str()
 }
 
 impl fmt::Display for PathRule {
@@ -74,7 +106,8 @@ impl fmt::Display for PathRule {
         match self {
             Self::Exact(path) => write!(f, "={path}"),
             Self::Prefix(path) => write!(f, "{path}/"),
-            Self::Expression(path) => write!(f, "~{path}"),
+            Self::Expression(path, _) => write!(f, "~{path}"),
+            Self::Start(start, _) => write!(f, "{start}*"),
         }
     }
 }

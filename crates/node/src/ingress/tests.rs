@@ -1,5 +1,6 @@
 //! Routes for given objects, and properties of all routes.
 
+mod access;
 mod gateway;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -9,7 +10,7 @@ use model::{Object, Objects};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{Decision, Request, Route, Routes, host_of, normal_path};
+use super::{CertificateState, Decision, Request, Route, Routes, host_of, normal_path};
 
 fn objects(values: impl IntoIterator<Item = Value>) -> Objects {
     values.into_iter().map(|value| Object::from_value(&value).unwrap()).collect()
@@ -74,7 +75,7 @@ fn check(values: impl IntoIterator<Item = Value>, expect: Expect) {
 }
 
 fn found(routes: &Routes, host: &str, path: &str) -> Option<Arc<Route>> {
-    routes.hosts.find(host, path).map(|found| found.route.clone())
+    routes.hosts.find(host, path, |_| true).map(|found| found.route.clone())
 }
 
 /// The Service that a request reaches, or `-`.
@@ -324,6 +325,9 @@ fn decide(routes: &Routes, method: &str, url: &str, headers: &[(&str, &str)]) ->
     let path = target.split('?').next().unwrap();
     routes.decide(&Request {
         host,
+        authority: host,
+        certificate: &|_| CertificateState::Absent,
+        is_password_checked: false,
         path: &normal_path(path).unwrap(),
         target,
         method,
@@ -349,6 +353,7 @@ fn shown(decision: Decision) -> String {
             format!("{}{target}{}", forward.route.service, headers(&forward.headers))
         }
         Decision::Proof(text) => text,
+        Decision::Check(_) => "check".to_owned(),
     }
 }
 
@@ -384,11 +389,62 @@ fn paths_are_rewritten_with_what_groups_found() {
     let plain = site("/v[0-9]+/", &[("use-regex", "true")], &[("GET", "/v2/x"), ("GET", "/vx/")]);
     assert_eq!(plain, ["web", "404"]);
     let broken = site("/(?=x)", &[("use-regex", "true")], &[("GET", "/x")]);
-    assert_eq!(broken, ["404"]);
+    assert_eq!(broken, ["503"]);
+}
+
+/// The rewritten targets are those of nginx 1.22 with the same `rewrite` directives.
+#[test]
+fn rewrites_work_as_in_nginx() {
+    let rewritten = |rule, template, target| {
+        site(rule, &[("rewrite-target", template)], &[("GET", target)]).remove(0)
+    };
+    assert_eq!(rewritten("/", "/", "/static/app.js"), "web", "the target equals the path");
+    let below = |target| rewritten("/app(/|$)(.*)", "/$2", target);
+    assert_eq!(below("/app/login?next=https://x.test/"), "web /login?next=https://x.test/");
+    assert_eq!(below("/app/https://x.test"), "web /https:/x.test");
+    assert_eq!(below("/app/a%3Fadmin=1"), "web /a%3Fadmin=1", "a path never becomes a query");
+    assert_eq!(below("/app/caf%C3%A9%25"), "web /caf%C3%A9%25");
+    assert_eq!(rewritten("/(.*)", "/find?q=$1", "/a%26b%20c?x"), "web /find?q=a%26b%20c&x");
+    assert_eq!(rewritten("/(.*)", "/$1x?", "/a?dropped"), "web /ax");
+    let moved = rewritten("/(.*)", "$scheme://new.$host/$1", "/a?b");
+    assert_eq!(moved, "302 location: http://new.a.example/a?b");
+    let long = format!("/{}", "a".repeat(9000));
+    assert_eq!(rewritten("/(.*)", "/$1$1$1$1", &long), "414");
+}
+
+#[test]
+fn the_longer_path_as_written_wins_over_an_expression() {
+    let root = ingress("a", "a.example", &[path("Prefix", "/", "root")]);
+    let api = ingress("b", "a.example", &[path("Prefix", "/api", "api")]);
+    let routes = Routes::of(&objects([annotated(root, &[("use-regex", "true")]), api]));
+    assert_eq!(reached(&routes, "a.example", "/api/x"), "api");
+    assert_eq!(reached(&routes, "a.example", "/x"), "root");
+}
+
+#[test]
+fn an_external_name_leads_to_a_service_or_outside() {
+    let destination = |name: &str| {
+        let alias = json!({
+            "apiVersion": "v1", "kind": "Service",
+            "metadata": { "name": "alias", "namespace": "shop" },
+            "spec": { "type": "ExternalName", "externalName": name },
+        });
+        let site = ingress("a", "a.example", &[path("Prefix", "/", "alias")]);
+        let routes = Routes::of(&objects(web().into_iter().chain([alias, site])));
+        let route = found(&routes, "a.example", "/").unwrap();
+        let external = route.external.iter().map(|host| format!("{}:{}", host.name, host.port));
+        route.endpoints.iter().map(ToString::to_string).chain(external).collect::<String>()
+    };
+    assert_eq!(destination("web.shop.svc.cluster.local."), "10.244.0.5:8080");
+    assert_eq!(destination("web.shop"), "10.244.0.5:8080");
+    assert_eq!(destination("other.shop.svc.cluster.local"), "");
+    assert_eq!(destination("example.org"), "example.org:80");
 }
 
 #[test]
 fn requests_are_sent_elsewhere() {
+    let kept = [("temporal-redirect", "https://b.example$request_uri")];
+    assert_eq!(site("/", &kept, &[("GET", "/x?y")]), ["302 location: https://b.example/x?y"]);
     let root = site("/", &[("app-root", "/home")], &[("GET", "/"), ("GET", "/x")]);
     assert_eq!(root, ["302 location: /home", "web"]);
     let gone = site("/", &[("permanent-redirect", "https://b.example")], &[("GET", "/x")]);

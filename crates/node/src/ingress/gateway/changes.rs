@@ -7,7 +7,11 @@ use kinds::{
     gateway::{CorsFilter, HeaderChanges, PathChange, RequestRedirect, RouteFilter, UrlRewrite},
 };
 
-use crate::ingress::{Request, Route, decide::encoded, paths::PathRule};
+use crate::ingress::{
+    Request, Route,
+    paths::PathRule,
+    request::{Part, escape},
+};
 
 /// The changes of the requests to one Service, and of its answers.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -86,7 +90,8 @@ fn changed_target(change: &PathChange, path: &PathRule, request: &Request<'_>) -
         }
         _ => request.path.to_owned(),
     };
-    format!("{}{}", encoded(&path), query.unwrap_or_default())
+    let slash = if path.starts_with('/') { "" } else { "/" };
+    format!("{slash}{}{}", escape(path.as_bytes(), Part::Path), query.unwrap_or_default())
 }
 
 /// The address to which a client is redirected. A new scheme also sets the port, unless the

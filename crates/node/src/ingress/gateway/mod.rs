@@ -10,7 +10,10 @@ mod rule;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use kinds::gateway::{Gateways, GrpcRoute, HttpRoute, Route as ApiRoute};
+use kinds::{
+    HostOwners,
+    gateway::{Gateways, GrpcRoute, HttpRoute, Route as ApiRoute},
+};
 use model::{Key, Objects};
 
 use self::{request_match::RequestMatch, rule::Rule};
@@ -94,7 +97,7 @@ impl Listeners {
     fn put(&mut self, route: &ApiRoute, gateways: &Gateways<'_>, backends: &Backends<'_>) {
         let mut rules = None;
         for parent in &route.spec.parent_refs {
-            let Some(Ok(attachments)) = gateways.attach(route, parent) else { continue };
+            let Some(Ok(attachments)) = gateways.listeners_of(route, parent) else { continue };
             let state = route.gateway_of(parent).and_then(|key| gateways.get(&key));
             for (place, hosts) in attachments {
                 let Some(open) = state.map(|s| &s.listeners[place]).filter(|l| l.is_open()) else {
@@ -116,12 +119,14 @@ impl Listeners {
     }
 
     /// The rule for a request, from the most exact host that has one.
-    pub(super) fn find(&self, request: &Request<'_>) -> Option<Match<'_>> {
+    pub(super) fn find(&self, request: &Request<'_>, owners: &HostOwners) -> Option<Match<'_>> {
         let port = self.ports.get(&request.listener)?;
         let listener = candidates(request.host).find_map(|host| port.listeners.get(&host))?;
         candidates(request.host).find_map(|host| {
             let mut rules = listener.0.get(&host)?.iter();
-            let (matched, rule) = rules.find(|(matched, _)| matched.fits(request))?;
+            let (matched, rule) = rules.find(|(matched, rule)| {
+                matched.fits(request) && owners.allows(rule.namespace(), request.host)
+            })?;
             Some(Match { precision: precision(&host), matched, rule })
         })
     }

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, fmt};
 
 use kinds::gateway::{HttpMatch, PathMatch, ValueMatch, whole_expression};
-use regex::Regex;
+use regex::bytes::Regex;
 
 use crate::ingress::{
     Request,
@@ -41,22 +41,22 @@ impl TextRule {
     fn fits(&self, text: &str) -> bool {
         match self {
             Self::Exact(exact) => exact == text,
-            Self::Expression(expression) => expression.is_match(text),
+            Self::Expression(expression) => expression.is_match(text.as_bytes()),
         }
     }
 }
 
 impl RequestMatch {
-    /// `None` for an invalid regular expression; such a route is not attached to any listener.
-    pub(super) fn of(matched: &HttpMatch) -> Option<Self> {
+    /// An invalid regular expression matches all that it might mean; its route denies the requests.
+    pub(super) fn of(matched: &HttpMatch) -> Self {
         let header = |header: &ValueMatch| Some((header.name.to_ascii_lowercase(), value(header)?));
         let parameter = |parameter: &ValueMatch| Some((parameter.name.clone(), value(parameter)?));
-        Some(Self {
-            path: path(&matched.path)?,
+        Self {
+            path: path(&matched.path),
             method: matched.method.clone(),
-            headers: matched.headers.iter().map(header).collect::<Option<_>>()?,
-            parameters: matched.query_params.iter().map(parameter).collect::<Option<_>>()?,
-        })
+            headers: matched.headers.iter().filter_map(header).collect(),
+            parameters: matched.query_params.iter().filter_map(parameter).collect(),
+        }
     }
 
     /// The order in which rules are tried: by path, then rules with a method, then those with more
@@ -87,13 +87,13 @@ fn value(of: &ValueMatch) -> Option<TextRule> {
     })
 }
 
-fn path(of: &PathMatch) -> Option<PathRule> {
+fn path(of: &PathMatch) -> PathRule {
     let text = of.value.as_deref().unwrap_or("/");
-    Some(match of.type_.as_deref() {
-        _ if of.is_expression() => PathRule::Expression(whole_expression(text).ok()?),
+    match of.type_.as_deref() {
+        _ if of.is_expression() => PathRule::expression(text, whole_expression(text).ok()),
         Some("Exact") => PathRule::Exact(text.to_owned()),
         _ => PathRule::Prefix(text.trim_end_matches('/').to_owned()),
-    })
+    }
 }
 
 /// The first value of a parameter in the query.

@@ -16,7 +16,11 @@ use super::{
     changes::{self, Changes, Mirror},
     request_match::RequestMatch,
 };
-use crate::ingress::{Answer, Decision, Forward, Request, Route, backends::Backends, cors};
+use crate::ingress::{
+    Answer, Decision, Forward, Request, Route,
+    backends::{Backends, Destination},
+    cors,
+};
 
 /// Most seconds for which a pod may be silent if a route sets no limit for answers: a day.
 const SILENCE_SECONDS_MAX: u64 = 86_400;
@@ -29,6 +33,8 @@ pub(super) struct Rule {
     backends: Vec<Backend>,
     redirect: Option<RequestRedirect>,
     cors: Option<Cors>,
+    /// Whether the route has a setting that cannot be carried out, which may restrict access.
+    is_closed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -56,7 +62,7 @@ pub(super) fn rules(
     gateways: &Gateways<'_>,
     backends: &Backends<'_>,
 ) -> Vec<(RequestMatch, Arc<Rule>)> {
-    let mut all = Vec::new();
+    let (mut all, is_closed) = (Vec::new(), route.fault().is_some());
     for api in &route.spec.rules {
         let settings = Arc::new(settings(&api.timeouts));
         let endpoints = |reference: &Reference| {
@@ -64,12 +70,11 @@ pub(super) fn rules(
             let port = ServiceBackendPort { number: Some(port), name: None };
             let backend =
                 IngressServiceBackend { name: service.name.to_string(), port: Some(port) };
-            let (protocol, endpoints) = backends.find(&service.namespace, &backend);
-            Some(Arc::new(Route {
-                protocol: if route.is_grpc { with_http2(protocol) } else { protocol },
-                endpoints,
-                ..plain(&route.key, &service.name, &settings)
-            }))
+            let mut destination = backends.find(&service.namespace, &backend);
+            if route.is_grpc {
+                destination.protocol = with_http2(destination.protocol);
+            }
+            Some(Arc::new(Route::new(&route.key, &service.name, &settings, destination)))
         };
         let mirror = |filter: &RouteFilter| {
             let mirror = &filter.request_mirror;
@@ -90,28 +95,18 @@ pub(super) fn rules(
         };
         let filter = |name: &str| api.filters.iter().find(|filter| filter.type_ == name);
         let rule = Arc::new(Rule {
-            own: Arc::new(plain(&route.key, "", &settings)),
+            own: Arc::new(Route::new(&route.key, "", &settings, Destination::default())),
             backends: api.backend_refs.iter().map(backend).collect(),
             redirect: filter("RequestRedirect").map(|filter| filter.request_redirect.clone()),
             cors: filter("CORS").map(|filter| changes::cors(&filter.cors)),
+            is_closed,
         });
         let every = [HttpMatch::default()];
         let matches = if api.matches.is_empty() { &every[..] } else { &api.matches };
-        let matches = matches.iter().filter_map(RequestMatch::of);
+        let matches = matches.iter().map(RequestMatch::of);
         all.extend(matches.map(|matched| (matched, rule.clone())));
     }
     all
-}
-
-fn plain(key: &Key, service: &str, settings: &Arc<IngressSettings>) -> Route {
-    Route {
-        ingress: key.clone(),
-        service: service.to_owned(),
-        protocol: BackendProtocol::default(),
-        endpoints: Vec::new(),
-        settings: settings.clone(),
-        users: Arc::default(),
-    }
 }
 
 fn with_http2(protocol: BackendProtocol) -> BackendProtocol {
@@ -137,12 +132,20 @@ fn settings(timeouts: &RouteTimeouts) -> IngressSettings {
 }
 
 impl Rule {
+    /// The namespace of the route.
+    pub(super) fn namespace(&self) -> &str {
+        &self.own.ingress.namespace
+    }
+
     pub(super) fn decide(&self, matched: &RequestMatch, request: &Request<'_>) -> Decision {
         let answer = |status, words, headers| {
             Decision::Answer(Answer { status, words, headers, route: Some(self.own.clone()) })
         };
+        if self.is_closed {
+            return answer(500, "the route cannot be carried out; its status says why", Vec::new());
+        }
         let headers = match &self.cors {
-            Some(cors) => cors::headers(cors, (request.header)("origin")),
+            Some(cors) => cors::of_route(cors, request),
             None => Vec::new(),
         };
         let is_preflight = request.method == "OPTIONS"
@@ -153,19 +156,17 @@ impl Rule {
         if let Some(redirect) = &self.redirect {
             let location = changes::location(redirect, &matched.path, request);
             let status = redirect.status_code.unwrap_or(302);
-            return answer(status, "go there", vec![("location", location)]);
+            return answer(status, "redirected", vec![("location", location)]);
         }
         let Some((route, changes)) = self.backend(request.random) else {
             let words = "the route names no Service that may answer; its status says why";
             return answer(500, words, headers);
         };
         Decision::Forward(Forward {
-            route: route.clone(),
-            settings: route.settings.clone(),
             target: changes.target(&matched.path, request),
-            endpoint: None,
             headers,
             changes: Some(changes.clone()),
+            ..Forward::to(route.clone())
         })
     }
 
@@ -185,6 +186,9 @@ impl Rule {
 
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_closed {
+            return f.write_str("closed");
+        }
         if let Some(redirect) = &self.redirect {
             return write!(f, "redirect {}", redirect.status_code.unwrap_or(302));
         }

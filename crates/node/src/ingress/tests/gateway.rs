@@ -118,6 +118,37 @@ fn filters_send_clients_and_requests_elsewhere() {
 
 /// Guards against requests for a Service that the route must not name, and for a Service whose
 /// share of the requests is 0.
+/// The filter may be a login, so its requests must not go to a more general route.
+#[test]
+fn a_route_with_an_unknown_filter_denies_its_requests() {
+    let login = json!({ "group": "traefik.io", "kind": "Middleware", "name": "login" });
+    let rules = json!([{
+        "matches": [{ "path": { "value": "/admin" } }],
+        "filters": [{ "type": "ExtensionRef", "extensionRef": login }],
+        "backendRefs": to("a"),
+    }]);
+    let rest = route("rest", &["a.example"], json!([{ "backendRefs": to("b") }]));
+    let site = [open(), route("admin", &["a.example"], rules), rest];
+    let routes = Routes::of(&objects(services(&["a", "b"]).into_iter().chain(site)));
+    let ask = |url| shown(decide(&routes, "GET", url, &[]));
+    assert_eq!([ask("http://a.example/admin/x"), ask("http://a.example/x")], ["500", "b"]);
+}
+
+#[test]
+fn with_credentials_a_star_repeats_what_was_requested() {
+    let cors = json!({
+        "allowOrigins": ["https://*.b.example"], "allowMethods": ["*"], "allowHeaders": ["*"],
+        "allowCredentials": true,
+    });
+    let rules = json!([{ "filters": [{ "type": "CORS", "cors": cors }], "backendRefs": to("a") }]);
+    let preflight = [
+        ("origin", "https://x.www.b.example"),
+        ("access-control-request-method", "PUT"),
+        ("access-control-request-headers", "x-own"),
+    ];
+    expect!["204 access-control-allow-origin: https://x.www.b.example access-control-allow-methods: PUT access-control-allow-headers: x-own access-control-max-age: 5 vary: Origin access-control-allow-credentials: true"].assert_eq(&outcomes(rules, &[("OPTIONS", "/", &preflight)])[0]);
+}
+
 #[test]
 fn backends_get_their_part_of_requests() {
     let site = |backends: Value| {
@@ -197,8 +228,8 @@ fn calls_of_grpc_are_requests() {
         [open(), calls],
         expect![[r#"
             80 any =/shop.Cart/Add → 1× shop/a Http2 10.244.0.5:8080
-            80 any ~^(?:/[^/]+/Get)$ → 1× shop/a Http2 10.244.0.5:8080
             80 any /shop.Cart/ → 1× shop/a Http2 10.244.0.5:8080
+            80 any ~^(?:/[^/]+/Get)$ → 1× shop/a Http2 10.244.0.5:8080
             80 any / → 1× shop/b Http2 10.244.0.5:8080
         "#]],
     );

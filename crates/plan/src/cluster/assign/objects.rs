@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::{
     certificates::v1::ClusterTrustBundle,
     core::v1::{
-        ConfigMap, EnvFromSource, EnvVar, Node, PersistentVolume, PersistentVolumeClaim, Pod,
-        PodSpec, Secret, Service, Volume,
+        ConfigMap, EnvFromSource, EnvVar, Namespace, Node, PersistentVolume, PersistentVolumeClaim,
+        Pod, PodSpec, Secret, Service, Volume,
     },
     discovery::v1::EndpointSlice,
     networking::v1::{Ingress, IngressClass, NetworkPolicy},
@@ -148,6 +148,8 @@ fn for_ingresses(view: &View) -> Vec<&Object> {
     let classes: Vec<(&Object, &IngressClass)> = view.list::<IngressClass>(None).collect();
     let mut wanted: Vec<&Object> = classes.iter().map(|(object, _)| *object).collect();
     wanted.extend(view.object(&acme_answers()));
+    let namespaces = view.of_kind(&GroupKind::of::<Namespace>(), None);
+    wanted.extend(namespaces.filter(|one| one.annotation(kinds::RESERVED_HOSTS).is_some()));
     for (object, ingress) in view.list::<Ingress>(None) {
         wanted.push(object);
         if kinds::is_own_ingress(ingress, classes.iter().map(|(_, class)| *class)) {

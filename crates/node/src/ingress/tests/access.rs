@@ -1,0 +1,116 @@
+//! Rules for access deny when in doubt, and one namespace cannot take the requests of another.
+
+use super::*;
+
+fn open_site() -> Value {
+    ingress("open", "a.example", &[path("Prefix", "/", "open")])
+}
+
+fn ask(routes: &Routes, url: &str) -> String {
+    shown(decide(routes, "GET", url, &[]))
+}
+
+fn in_namespace(mut ingress: Value, namespace: &str) -> Value {
+    ingress["metadata"]["namespace"] = namespace.into();
+    ingress
+}
+
+#[test]
+fn the_requests_of_a_closed_path_never_reach_another_route() {
+    let admin = |rule: &str, annotations: &[(&str, &str)]| {
+        let admin = ingress("admin", "a.example", &[path("ImplementationSpecific", rule, "admin")]);
+        let routes = Routes::of(&objects([open_site(), annotated(admin, annotations)]));
+        ["/admin/users", "/x"].map(|path| ask(&routes, &format!("http://a.example{path}")))
+    };
+    assert_eq!(admin("/admin", &[("whitelist-source-range", "192.0.2.0/24,")]), ["503", "open"]);
+    assert_eq!(admin("/admin", &[("server-snippet", "deny all;")]), ["503", "open"]);
+    let regex = [("use-regex", "true")];
+    assert_eq!(admin("/ADMIN/(?!public)", &regex), ["503", "open"]);
+    assert_eq!(admin("/admins?/(?!public)", &regex), ["503", "open"]);
+    assert_eq!(admin("/root(?!x)|/admin", &regex), ["503", "503"]);
+}
+
+#[test]
+fn the_expressions_of_an_ingress_have_a_budget() {
+    let paths: Vec<Value> = (0..257)
+        .map(|n| path("ImplementationSpecific", &format!(r"/{n}-\w{{18}}"), "web"))
+        .collect();
+    let site = annotated(ingress("a", "a.example", &paths), &[("use-regex", "true")]);
+    let routes = Routes::of(&objects([site]));
+    let last = |n: u32| ask(&routes, &format!("http://a.example/{n}-{}", "x".repeat(18)));
+    assert_eq!([last(255), last(256)], ["web", "503"]);
+}
+
+#[test]
+fn every_origin_gets_a_literal_star() {
+    let site = annotated(open_site(), &[("enable-cors", "true")]);
+    let routes = Routes::of(&objects([site]));
+    let origin = [("origin", "https://other.example")];
+    let answer = shown(decide(&routes, "GET", "http://a.example/", &origin));
+    assert!(answer.starts_with("open access-control-allow-origin: * "), "{answer}");
+}
+
+#[test]
+fn a_canary_stays_in_its_namespace() {
+    let canary = ingress("canary", "a.example", &[path("Prefix", "/", "canary")]);
+    let canary = annotated(canary, &[("canary", "true"), ("canary-weight", "100")]);
+    let routes = Routes::of(&objects([open_site(), in_namespace(canary, "lab")]));
+    assert_eq!(ask(&routes, "http://a.example/"), "open");
+}
+
+#[test]
+fn a_reserved_host_is_served_only_by_its_namespaces() {
+    let namespace = json!({
+        "apiVersion": "v1", "kind": "Namespace",
+        "metadata": { "name": "shop", "annotations": { kinds::RESERVED_HOSTS: "A.example, *.shop.example" } },
+    });
+    let of_lab =
+        |name, host| in_namespace(ingress(name, host, &[path("Prefix", "/in", "lab")]), "lab");
+    let mut with_tls = of_lab("tls", "www.shop.example");
+    with_tls["spec"]["tls"] = json!([{ "hosts": ["www.shop.example"] }]);
+    let lab =
+        [of_lab("exact", "a.example"), of_lab("wild", "*.example"), of_lab("any", ""), with_tls];
+    let routes = Routes::of(&objects(lab.into_iter().chain([namespace, open_site()])));
+    assert_eq!(ask(&routes, "http://a.example/in"), "open");
+    assert_eq!(ask(&routes, "http://www.shop.example/in"), "404");
+    assert_eq!(ask(&routes, "http://a.b.shop.example/in"), "404");
+    assert_eq!(routes.certificate("www.shop.example"), None);
+    assert_eq!(ask(&routes, "http://b.example/in"), "lab");
+}
+
+#[test]
+fn an_auth_url_on_the_same_host_is_served_by_its_open_path() {
+    let annotations = [
+        ("auth-url", "https://$host/oauth2/auth?group=staff"),
+        ("auth-signin", "https://$host/oauth2/start"),
+        ("auth-snippet", "proxy_set_header X-Forwarded-Host $http_host;\n"),
+    ];
+    let site = annotated(open_site(), &annotations);
+    let alone = Routes::of(&objects([site.clone()]));
+    assert_eq!(ask(&alone, "http://a.example/x"), "500");
+    let login = ingress("login", "a.example", &[path("Prefix", "/oauth2", "login")]);
+    let routes = Routes::of(&objects([site, login]));
+    let Decision::Forward(forward) = decide(&routes, "POST", "https://a.example/x?y=1", &[]) else {
+        panic!("not forwarded");
+    };
+    let auth = forward.auth.unwrap();
+    assert_eq!(shown(Decision::Forward(auth.forward)), "login /oauth2/auth?group=staff");
+    let headers = auth.headers.iter().map(|(name, value)| format!("{name}: {value}\n"));
+    expect![[r#"
+        x-original-url: https://a.example/x?y=1
+        x-original-method: POST
+        x-sent-from: nginx-ingress-controller
+        x-auth-request-redirect: /x?y=1
+        x-forwarded-host: a.example
+        https://a.example/oauth2/start?rd=https://a.example%2Fx%3Fy%3D1"#]].assert_eq(&headers.chain(auth.sign_in).collect::<String>());
+}
+
+#[test]
+fn a_client_certificate_is_required_for_the_whole_host() {
+    let secure = ingress("secure", "a.example", &[path("Prefix", "/secure", "secure")]);
+    let secure = annotated(secure, &[("auth-tls-secret", "shop/ca")]);
+    let routes = Routes::of(&objects([open_site(), secure]));
+    assert!(routes.requests_certificate("a.example") && !routes.requests_certificate("b.example"));
+    assert_eq!(ask(&routes, "https://a.example/secure"), "400");
+    assert_eq!(ask(&routes, "http://a.example/"), "400");
+}
