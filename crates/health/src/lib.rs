@@ -7,6 +7,7 @@
 
 mod cause;
 mod gateway;
+mod ingress_access;
 mod job;
 mod network;
 mod node;
@@ -26,6 +27,7 @@ use model::Object;
 use state::View;
 
 pub use cause::{Cause, NODE_NOT_READY, cause};
+pub use ingress_access::{ACCESS_DENIED, access_fault};
 pub use job::failed_runs;
 pub use network::{backends, ready_addresses, ready_endpoints};
 pub use node::pressure;
@@ -42,6 +44,8 @@ pub fn of(view: &View, object: &Object) -> Health {
     let (key, own) = (object.key(), of_status(object));
     if kinds::is_workload(key) {
         workload::with_pods(view, object, own)
+    } else if let Some(fault) = access_fault(view, object) {
+        fault
     } else if !own.settled {
         own
     } else if key.is::<Service>() {

@@ -157,6 +157,36 @@ fn an_ingress_needs_a_service_with_its_port_and_an_endpoint() {
     .assert_eq(&faults_with("web", 80, &[]));
 }
 
+#[test]
+fn an_ingress_that_denies_requests_says_why() {
+    let mut cluster = cluster();
+    let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
+    let status = json!({ "loadBalancer": { "ingress": [{ "ip": "10.0.0.1" }] } });
+    let spec = json!({ "defaultBackend": backend, "rules": [{ "host": "shop.example" }] });
+    let mut ingress = object("networking.k8s.io/v1", "Ingress", "shop", spec, status);
+    ingress["metadata"]["annotations"] = json!({ "nginx.org/basic-auth-secret": "users" });
+    cluster.put(&ingress);
+    let is_listed = |cluster: &Cluster, text: &str| {
+        security(cluster.state.view(), true).iter().any(|line| line.open.contains(text))
+    };
+    expect![].assert_debug_eq(&faults(&cluster, 0));
+    assert!(is_listed(&cluster, "shop/shop denies requests"));
+    ingress["metadata"]["annotations"][kinds::IGNORED_ANNOTATIONS] =
+        "nginx.org/basic-auth-secret".into();
+    cluster.put(&ingress);
+    assert_eq!(faults(&cluster, 0), [""; 0]);
+    assert!(is_listed(&cluster, "shop/shop ignores annotations"));
+
+    ingress["metadata"]["namespace"] = "lab".into();
+    cluster.put(&ingress);
+    assert!(is_listed(&cluster, "and several do: shop.example"));
+    let metadata =
+        json!({ "name": "shop", "annotations": { kinds::RESERVED_HOSTS: "shop.example" } });
+    cluster.put(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
+    expect![].assert_debug_eq(&faults(&cluster, 0));
+    assert!(!is_listed(&cluster, "and several do"));
+}
+
 /// The Service `kubernetes` is like this.
 #[test]
 fn a_service_without_a_selector_has_the_endpoints_of_its_label() {

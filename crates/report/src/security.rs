@@ -1,14 +1,14 @@
 //! What is open in a cluster that Kubernetes' and mainstay's rules could close, and how to close
 //! it. The items are those of the CIS Kubernetes Benchmark, version 1.11.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::{
     core::v1::{Namespace, Pod, Secret},
-    networking::v1::NetworkPolicy,
+    networking::v1::{Ingress, NetworkPolicy},
     rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, Subject},
 };
-use kinds::GitSource;
+use kinds::{GitSource, HostOwners, gateway::HttpRoute};
 use model::{MAIN_SOURCE, Object, Seal};
 use policy::join_token;
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,7 @@ pub fn security(view: &View, has_audit: bool) -> Vec<SecurityLine> {
         .into_iter()
         .chain([plain_tokens(view), readable_secrets(view), stored_secrets(view), audit])
         .chain([unlimited_pods(view), open_networks(view), default_accounts(view)])
-        .chain([default_namespace(view)])
+        .chain([closed_ingresses(view), shared_hosts(view), default_namespace(view)])
         .flatten()
         .collect()
 }
@@ -189,6 +189,46 @@ fn stored_secrets(view: &View) -> Option<SecurityLine> {
                      encrypted disk";
         SecurityLine::new("1.2.27", open, close)
     })
+}
+
+/// Ingresses with a rule for access that is not enforced: they are closed, or it is ignored.
+fn closed_ingresses(view: &View) -> Option<SecurityLine> {
+    let state = |object: &Object| {
+        let is_closed =
+            health::access_fault(view, object).is_some_and(|f| f.reason == health::ACCESS_DENIED);
+        let ignored = object.annotation(kinds::IGNORED_ANNOTATIONS).map(|_| "ignores annotations");
+        let (key, state) = (object.key(), is_closed.then_some("denies requests").or(ignored)?);
+        Some(format!("{}/{} {state}", key.namespace, key.name))
+    };
+    let names =
+        named(view.list::<Ingress>(None).filter_map(|(object, _)| state(object)).collect())?;
+    let open = format!("Ingresses have rules for access that are not enforced: {names}");
+    let close = "`mainstay why` names the rule: replace it with one that is implemented \
+                 (docs/ingress.md)";
+    Some(SecurityLine::new("", open, close))
+}
+
+/// Hosts that several namespaces serve without a reservation.
+fn shared_hosts(view: &View) -> Option<SecurityLine> {
+    let owners = HostOwners::of(view.list::<Namespace>(None).map(|(_, namespace)| namespace));
+    let mut namespaces: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for (object, ingress) in view.list::<Ingress>(None) {
+        let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten());
+        for host in rules.filter_map(|rule| rule.host.clone()) {
+            namespaces.entry(host).or_default().insert(&object.key().namespace);
+        }
+    }
+    for (object, route) in view.list::<HttpRoute>(None) {
+        for host in &route.spec.hostnames {
+            namespaces.entry(host.clone()).or_default().insert(&object.key().namespace);
+        }
+    }
+    // No namespace has the empty name, so only a host without a reservation allows it.
+    namespaces.retain(|host, namespaces| namespaces.len() > 1 && owners.allows("", host));
+    let names = named(namespaces.into_keys().collect())?;
+    let open = format!("any namespace can take requests for these hosts, and several do: {names}");
+    let close = format!("kubectl annotate namespace NAME {}=HOST", kinds::RESERVED_HOSTS);
+    Some(SecurityLine::new("", open, close))
 }
 
 /// Namespaces that admit privileged pods.

@@ -32,7 +32,7 @@ use super::{
     commit_policy, deadline,
     deletion::{self, Pruning, Removal},
     failure::{self, FAILED_BEFORE, RETRY_TRAILER},
-    freeze, hook_selection, purpose, rollout, source_order, source_policy,
+    freeze, hook_selection, ingress_class, purpose, rollout, source_order, source_policy,
 };
 use crate::{
     condition,
@@ -141,7 +141,9 @@ pub fn candidate(
     let mut warnings = manifests.warnings();
     warnings.extend(pruning.warnings);
     let changed = wanted.iter().filter(|desired| differs(view, desired));
-    warnings.extend(changed.filter_map(readable));
+    warnings.extend(changed.filter_map(|desired| {
+        readable(desired).or_else(|| ingress_class::unknown(view, manifests, desired))
+    }));
     if problems.is_empty() {
         problems.extend(commit_policy::broken_rules(view, &kinds, &wanted, |d| differs(view, d)));
         let judged =

@@ -44,6 +44,7 @@ pub(super) mod rollout;
 mod deletion;
 mod evidence;
 mod hook_selection;
+mod ingress_class;
 mod removal_parts;
 mod revert;
 mod revert_safety;

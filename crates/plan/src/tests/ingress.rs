@@ -60,6 +60,21 @@ fn reached(world: &World) -> Vec<String> {
 }
 
 #[test]
+fn an_unknown_class_gets_a_warning() {
+    let warnings = |class: &str| {
+        let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
+        let ingress = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": { "name": "admin" },
+            "spec": { "ingressClassName": class, "defaultBackend": backend },
+        });
+        let files = [("admin.yaml", &*ingress.to_string())];
+        super::guest::saying(&World::new(), state::MAIN_SOURCE, 'a', &files, &[]).warnings
+    };
+    assert_eq!(warnings("nginx"), []);
+    expect_test::expect![].assert_eq(&warnings("nginx-internal")[0].to_string());
+}
+
+#[test]
 fn an_ingress_is_reached_at_the_nodes_that_answer() {
     let mut world = World::new();
     node(&mut world, "b", "192.0.2.2", Some("True"));

@@ -1,0 +1,39 @@
+//! The reasons for which the nodes deny or ignore the requests of an Ingress.
+
+use k8s_openapi::api::{
+    core::v1::Namespace,
+    networking::v1::{Ingress, IngressClass},
+};
+use kinds::{HostOwners, IngressSettings, is_own_ingress};
+use model::Object;
+use state::View;
+
+use crate::value::Health;
+
+/// The reason of an Ingress with a rule for access that cannot be enforced.
+pub const ACCESS_DENIED: &str = "AccessDenied";
+
+/// The fault of an Ingress that the nodes do not serve as it is written. Another controller may
+/// implement its annotations.
+pub fn access_fault(view: &View, object: &Object) -> Option<Health> {
+    let ingress = Some(object).filter(|object| object.key().is::<Ingress>())?.view::<Ingress>()?;
+    let classes: Vec<&IngressClass> = view.list(None).map(|(_, class)| class).collect();
+    if !is_own_ingress(ingress, classes.iter().copied()) {
+        return None;
+    }
+    if let Some(fault) = IngressSettings::faults(ingress).first() {
+        return Some(Health::fault(ACCESS_DENIED, &format!("{}: {}", fault.field, fault.message)));
+    }
+    let access = IngressSettings::of(ingress).access;
+    let mut secrets =
+        access.login.map(|l| l.secret).into_iter().chain(access.client.map(|c| c.secret));
+    if let Some(secret) = secrets.find(|key| view.object(key).is_none()) {
+        let message = format!("{secret} does not exist, so no client can authenticate");
+        return Some(Health::fault(ACCESS_DENIED, &message));
+    }
+    let owners = HostOwners::of(view.list::<Namespace>(None).map(|(_, namespace)| namespace));
+    let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten());
+    let mut hosts = rules.filter_map(|rule| rule.host.as_deref());
+    let refusal = hosts.find_map(|host| owners.refusal(&object.key().namespace, host))?;
+    Some(Health::fault("HostReserved", &refusal))
+}
