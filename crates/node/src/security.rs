@@ -87,9 +87,6 @@ impl SecurityModules {
     }
 }
 
-/// The SELinux type of processes that are not confined.
-const UNCONFINED_TYPE: &str = "type:spc_t";
-
 impl Security {
     /// The rights of a container. The settings of the pod hold where the container has none.
     pub fn of(c: &Container, spec: &PodSpec) -> Self {
@@ -184,7 +181,7 @@ impl Security {
             _ => {}
         }
         options.extend(self.app_armor_option(modules)?);
-        options.extend(self.label_options(modules)?);
+        options.extend(self.label_options(modules));
         Ok(options)
     }
 
@@ -201,17 +198,11 @@ impl Security {
         }
     }
 
-    /// Docker's options for the SELinux label. An unconfined container does not need SELinux.
-    fn label_options(&self, modules: SecurityModules) -> Result<Vec<String>, String> {
-        if modules.se_linux {
-            return Ok(self.se_linux.iter().map(|part| format!("label={part}")).collect());
-        }
-        if self.se_linux.is_empty() || self.se_linux.iter().any(|part| part == UNCONFINED_TYPE) {
-            return Ok(vec![]);
-        }
-        let text = "cannot enforce seLinuxOptions: Docker on this node runs without SELinux \
-                    (\"selinux-enabled\" in /etc/docker/daemon.json)";
-        Err(text.to_owned())
+    /// Docker's options for the SELinux label. A node without SELinux ignores the label, as the
+    /// kubelet does, so that one manifest serves both kinds of node.
+    fn label_options(&self, modules: SecurityModules) -> Vec<String> {
+        let parts = self.se_linux.iter().filter(|_| modules.se_linux);
+        parts.map(|part| format!("label={part}")).collect()
     }
 }
 
@@ -266,8 +257,6 @@ mod tests {
             assert_eq!(refused(json!({ "appArmorProfile": profile })), Some(text.clone()));
         }
         assert_eq!(refused(json!({"appArmorProfile": {"type": "Unconfined"}})), None);
-        assert!(refused(json!({"seLinuxOptions": {"level": "s0:c1"}})).is_some());
-        assert_eq!(refused(json!({"seLinuxOptions": {"type": "spc_t", "level": "s0"}})), None);
         assert_eq!(refused(json!({})), None);
     }
 
@@ -293,5 +282,12 @@ mod tests {
         let list = ["name=apparmor", "name=seccomp,profile=default", "name=cgroupns"];
         let found = SecurityModules::of(&list.map(str::to_owned));
         assert_eq!(found, SecurityModules { app_armor: true, ..SecurityModules::default() });
+    }
+
+    #[test]
+    fn a_node_without_selinux_ignores_the_label() {
+        let labelled = security(json!({"seLinuxOptions": {"level": "s0:c0,c1"}}), json!({}));
+        assert_eq!(labelled.options(SecurityModules::default(), None), Ok(vec![]));
+        assert_eq!(labelled.options(ALL, None).unwrap(), ["label=level:s0:c0,c1"]);
     }
 }
