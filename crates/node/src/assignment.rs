@@ -1,6 +1,9 @@
 //! The assignment of one pod: the values that the node needs to run the pod, read from its object.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use k8s_openapi::{
     Resource as _,
@@ -27,6 +30,7 @@ use super::{
     sandbox::SandboxSpec,
     security::Security,
     seen::{Container, Image, labels},
+    size_budget::SizeBudget,
     volumes::{self, Source, VolumeSpec},
 };
 
@@ -233,7 +237,9 @@ impl Assignment {
         let scope = Scope { pod, objects, node, pod_ips, credentials };
         let qos = resources::qos(spec);
         let volumes = volumes::volumes(spec, scope);
-        let make = |c: &core::Container, role| container(c, role, spec, scope, qos);
+        let mut budget = SizeBudget::of_containers();
+        let mut make =
+            |c: &core::Container, role| container(c, role, spec, scope, qos, &mut budget);
         Some(Self {
             key: object.key().clone(),
             uid: object.uid().to_owned(),
@@ -270,14 +276,7 @@ impl Assignment {
                 .collect(),
             infeasible: resources::infeasible(spec, node),
             volumes,
-            // A missing Secret is skipped: the pull may succeed without it.
-            logins: spec
-                .image_pull_secrets
-                .iter()
-                .flatten()
-                .filter_map(|named| scope.secret(&named.name).ok())
-                .flat_map(registry::logins)
-                .collect(),
+            logins: logins(spec, scope),
             account: spec.service_account_name.clone().unwrap_or_else(|| "default".to_owned()),
             credential_needs: credentials::needs(spec),
             qos,
@@ -395,6 +394,15 @@ impl ContainerSpec {
     }
 }
 
+/// The logins in the pod's `imagePullSecrets`, each Secret once. A missing Secret is skipped: the
+/// pull may succeed without it.
+fn logins(spec: &PodSpec, scope: Scope<'_>) -> Vec<Login> {
+    let mut names = BTreeSet::new();
+    let secrets =
+        spec.image_pull_secrets.iter().flatten().filter(|named| names.insert(&named.name));
+    secrets.filter_map(|named| scope.secret(&named.name).ok()).flat_map(registry::logins).collect()
+}
+
 fn wanted(pod: &Pod) -> Goal {
     let phase = pod.status.as_ref().and_then(|s| s.phase.as_deref());
     match phase {
@@ -427,17 +435,19 @@ fn container(
     spec: &PodSpec,
     scope: Scope<'_>,
     qos: Qos,
+    budget: &mut SizeBudget,
 ) -> ContainerSpec {
-    let env = env::resolve(c, scope);
-    let mounts = env.as_ref().map_err(Clone::clone).and_then(|env| mounts(c, env));
+    let (security, volume_images) = pod_settings(c, spec, budget);
+    let env = env::resolve(c, scope, budget);
+    let mounts = env.as_ref().map_err(Clone::clone).and_then(|env| mounts(c, env, budget));
     let run = env.and_then(|env| {
         mounts.as_ref().map_err(Clone::clone)?;
-        let words = |words: &Option<Vec<String>>| {
-            words.iter().flatten().map(|w| env::expand(w, &env)).collect()
+        let mut words = |words: &Option<Vec<String>>| -> Result<Vec<String>, String> {
+            words.iter().flatten().map(|word| env::expand(word, &env, budget)).collect()
         };
         Ok(Process {
-            command: words(&c.command),
-            args: words(&c.args),
+            command: words(&c.command)?,
+            args: words(&c.args)?,
             working_dir: c.working_dir.clone().unwrap_or_default(),
             tty: c.tty == Some(true),
             stdin: c.stdin == Some(true),
@@ -453,7 +463,7 @@ fn container(
         restart: Restart::of(c, spec),
         image: c.image.clone().unwrap_or_default(),
         pull: PullPolicy::of(c.image_pull_policy.as_deref()),
-        volume_images: volume_images(c, spec),
+        volume_images,
         hash: hash(c),
         run,
         mounts: mounts.unwrap_or_default(),
@@ -461,7 +471,7 @@ fn container(
         limits: resources::limits(c, spec, qos, scope.node.memory_bytes),
         resize_restarts: (resize_restarts(c, "cpu"), resize_restarts(c, "memory")),
         target: None,
-        security: Security::of(c, spec),
+        security,
         probes: probes.filter_map(|k| ProbeSpec::of(c, k).map(|p| (k, p))).collect(),
         pre_stop: life.and_then(|l| l.pre_stop.as_ref()).and_then(|h| hook(h, c)),
         post_start: life.and_then(|l| l.post_start.as_ref()).and_then(|h| hook(h, c)),
@@ -472,6 +482,23 @@ fn container(
             .unwrap_or_else(|| "/dev/termination-log".to_owned()),
         message_from_logs: c.termination_message_policy.as_deref() == Some("FallbackToLogsOnError"),
     }
+}
+
+/// The settings that a container copies from its pod. Past the budget it has none, and is not
+/// created, because its environment is refused.
+fn pod_settings(
+    c: &core::Container,
+    spec: &PodSpec,
+    budget: &mut SizeBudget,
+) -> (Security, Vec<VolumeImage>) {
+    if budget.check().is_err() {
+        return Default::default();
+    }
+    let (security, images) = (Security::of(c, spec), volume_images(c, spec));
+    let references = images.iter().map(|volume| &volume.image);
+    let charged =
+        security.inherited_texts().chain(references).try_for_each(|text| budget.charge(text.len()));
+    charged.map(|()| (security, images)).unwrap_or_default()
 }
 
 fn resize_restarts(c: &core::Container, resource: &str) -> bool {
@@ -493,8 +520,8 @@ fn hash(c: &core::Container) -> String {
 
 /// The images of the volumes that a container mounts.
 fn volume_images(c: &core::Container, spec: &PodSpec) -> Vec<VolumeImage> {
-    let mounts = || c.volume_mounts.iter().flatten();
-    let volumes = spec.volumes.iter().flatten().filter(|v| mounts().any(|m| m.name == v.name));
+    let mounted: BTreeSet<&String> = c.volume_mounts.iter().flatten().map(|m| &m.name).collect();
+    let volumes = spec.volumes.iter().flatten().filter(|v| mounted.contains(&v.name));
     let image = |v: &core::Volume| {
         let source = v.image.as_ref()?;
         Some(VolumeImage {
@@ -525,10 +552,14 @@ fn devices(c: &core::Container) -> Vec<Device> {
     all.map(|d| Device { volume: d.name.clone(), path: d.device_path.clone() }).collect()
 }
 
-fn mounts(c: &core::Container, env: &BTreeMap<String, String>) -> Result<Vec<Mount>, String> {
+fn mounts(
+    c: &core::Container,
+    env: &BTreeMap<String, String>,
+    budget: &mut SizeBudget,
+) -> Result<Vec<Mount>, String> {
     let mount = |m: &core::VolumeMount| {
         let sub = match m.sub_path_expr.as_deref().filter(|s| !s.is_empty()) {
-            Some(text) => env::expand_known(text, env)?,
+            Some(text) => env::expand_known(text, env, budget)?,
             None => m.sub_path.clone().unwrap_or_default(),
         };
         if sub.starts_with('/') {

@@ -14,6 +14,7 @@ use super::{
     ipam::Addresses,
     resources,
     service_env::service_env,
+    size_budget::{STRING_BYTES_MAX, SizeBudget},
 };
 
 /// The objects and values that references may use.
@@ -230,31 +231,36 @@ fn lines(map: Option<&BTreeMap<String, String>>) -> String {
 pub fn resolve(
     container: &Container,
     scope: Scope<'_>,
+    budget: &mut SizeBudget,
 ) -> Result<BTreeMap<String, String>, String> {
+    budget.check()?;
     let mut env = scope.service_env();
+    env.iter().try_for_each(|(name, value)| budget.charge(name.len() + value.len()))?;
     for from in container.env_from.iter().flatten() {
         let prefix = from.prefix.as_deref().unwrap_or_default();
         if let Some(source) = &from.config_map_ref
             && let Some(map) = optional(scope.config_map(&source.name), source.optional)?
         {
-            let data = map.data.iter().flatten();
-            env.extend(data.map(|(k, v)| (format!("{prefix}{k}"), v.clone())));
+            for (key, value) in map.data.iter().flatten() {
+                set(&mut env, format!("{prefix}{key}"), value.clone(), budget)?;
+            }
         }
         if let Some(source) = &from.secret_ref
             && let Some(secret) = optional(scope.secret(&source.name), source.optional)?
         {
-            let data = secret.data.iter().flatten();
-            let text = |v: &k8s_openapi::ByteString| String::from_utf8_lossy(&v.0).into_owned();
-            env.extend(data.map(|(k, v)| (format!("{prefix}{k}"), text(v))));
+            for (key, value) in secret.data.iter().flatten() {
+                let value = String::from_utf8_lossy(&value.0).into_owned();
+                set(&mut env, format!("{prefix}{key}"), value, budget)?;
+            }
         }
     }
     for var in container.env.iter().flatten() {
         let value = match &var.value_from {
             Some(from) => scope.source(from, container)?,
-            None => Some(expand(var.value.as_deref().unwrap_or_default(), &env)),
+            None => Some(replace(var.value.as_deref().unwrap_or_default(), &env).0),
         };
         if let Some(value) = value {
-            env.insert(var.name.clone(), value);
+            set(&mut env, var.name.clone(), value, budget)?;
         }
     }
     // An environment variable ends at a zero byte: Docker would cut the value there without an
@@ -265,25 +271,69 @@ pub fn resolve(
     }
 }
 
+/// Sets a variable that Linux can pass to a program.
+fn set(
+    env: &mut BTreeMap<String, String>,
+    name: String,
+    value: String,
+    budget: &mut SizeBudget,
+) -> Result<(), String> {
+    let bytes = name.len() + "=".len() + value.len();
+    budget.charge(bytes)?;
+    if bytes > STRING_BYTES_MAX {
+        return Err(too_long("environment variable", &name));
+    }
+    env.insert(name, value);
+    Ok(())
+}
+
+fn too_long(what: &str, text: &str) -> String {
+    let start: String = text.chars().take(64).collect();
+    format!(
+        "{what} {start:?} is longer than 128 KiB, the most that Linux passes to a program: put \
+         the value into a volume"
+    )
+}
+
 /// Replaces `$(NAME)` by the variable, and `$$` by `$`; a reference to an unknown variable is not
 /// changed.
-pub fn expand(text: &str, env: &BTreeMap<String, String>) -> String {
-    replace(text, env).0
+pub fn expand(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    budget: &mut SizeBudget,
+) -> Result<String, String> {
+    let (expanded, _) = replace(text, env);
+    budget.charge(expanded.len())?;
+    if expanded.len() > STRING_BYTES_MAX {
+        return Err(too_long("the argument", text));
+    }
+    Ok(expanded)
 }
 
 /// As [`expand`], but a reference to an unknown variable is an error: otherwise the name of a
 /// directory would contain the reference.
-pub fn expand_known(text: &str, env: &BTreeMap<String, String>) -> Result<String, String> {
+pub fn expand_known(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    budget: &mut SizeBudget,
+) -> Result<String, String> {
     let (expanded, unknown) = replace(text, env);
+    budget.charge(expanded.len())?;
+    if expanded.len() > STRING_BYTES_MAX {
+        return Err(too_long("subPathExpr", text));
+    }
     unknown.map_or(Ok(expanded), |name| Err(format!("missing value for {name:?}")))
 }
 
-/// The text with its references replaced, and the first unknown variable.
+/// The text with its references replaced, and the first unknown variable. The work ends as soon as
+/// the result is longer than [`STRING_BYTES_MAX`]; callers refuse such a result.
 fn replace<'a>(text: &'a str, env: &BTreeMap<String, String>) -> (String, Option<&'a str>) {
     let mut unknown = None;
     let mut out = String::with_capacity(text.len());
+    // No reference begins after the last `)`, so the end of one is never searched for in vain.
+    let tail_bytes = text.len() - text.rfind(')').unwrap_or_default();
     let mut rest = text;
-    while let Some(at) = rest.find('$') {
+    while let Some(at) = rest.find('$').filter(|_| out.len() <= STRING_BYTES_MAX) {
         out.push_str(&rest[..at]);
         rest = &rest[at + 1..];
         if let Some(after) = rest.strip_prefix('$') {
@@ -291,7 +341,8 @@ fn replace<'a>(text: &'a str, env: &BTreeMap<String, String>) -> (String, Option
             rest = after;
             continue;
         }
-        let named = rest.strip_prefix('(').and_then(|r| r.split_once(')'));
+        let named = rest.strip_prefix('(').filter(|r| r.len() >= tail_bytes);
+        let named = named.and_then(|r| r.split_once(')'));
         match named {
             Some((name, after)) => {
                 match env.get(name) {
@@ -312,6 +363,7 @@ fn replace<'a>(text: &'a str, env: &BTreeMap<String, String>) -> (String, Option
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
+    use proptest::prelude::*;
     use serde_json::{Value, json};
 
     use super::*;
@@ -348,7 +400,8 @@ mod tests {
         let credentials = Credentials::new();
         let scope =
             Scope { pod: &pod, objects: &objects, node: &node, pod_ips, credentials: &credentials };
-        let got = match resolve(&pod.spec.as_ref().unwrap().containers[0], scope) {
+        let container = &pod.spec.as_ref().unwrap().containers[0];
+        let got = match resolve(container, scope, &mut SizeBudget::of_containers()) {
             Ok(env) => env.iter().map(|(k, v)| format!("{k}={v}\n")).collect(),
             Err(message) => format!("error: {message}\n"),
         };
@@ -461,5 +514,16 @@ mod tests {
                 error: unsupported fieldPath: spec.magic
             "#]],
         );
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_expands_within_the_limit(text in "(\\$|\\(|\\)|A|é|\\$\\(A\\)){0,40}") {
+            let env = BTreeMap::from([("A".to_owned(), "x".repeat(20_000))]);
+            match expand(&text, &env, &mut SizeBudget::of_containers()) {
+                Ok(expanded) => prop_assert!(expanded.len() <= STRING_BYTES_MAX),
+                Err(_) => prop_assert!(text.matches("$(A)").count() > 6),
+            }
+        }
     }
 }

@@ -50,12 +50,15 @@ pub fn resolv_conf(spec: &PodSpec, namespace: &str, dns: &PodDns) -> String {
     if let Some(config) = &spec.dns_config {
         servers.extend(config.nameservers.iter().flatten().cloned());
         search.extend(config.searches.iter().flatten().cloned());
-        for option in config.options.iter().flatten() {
+        // Of options with the same name, the last one holds.
+        let (mut names, mut own) = (std::collections::BTreeSet::new(), vec![]);
+        for option in config.options.iter().flatten().rev() {
             let name = option.name.as_deref().unwrap_or_default();
-            options.retain(|o: &String| o.split(':').next() != Some(name));
             let value = option.value.as_ref().map(|v| format!(":{v}")).unwrap_or_default();
-            options.push(format!("{name}{value}"));
+            own.extend(names.insert(name).then(|| format!("{name}{value}")));
         }
+        options.retain(|o: &String| !names.contains(o.split(':').next().unwrap_or_default()));
+        options.extend(own.into_iter().rev());
     }
     write(servers, search, &options)
 }

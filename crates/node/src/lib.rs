@@ -42,6 +42,7 @@ pub mod seen;
 mod service_env;
 pub mod services;
 pub mod shutdown;
+pub mod size_budget;
 pub mod static_pod;
 pub mod status;
 pub mod step;

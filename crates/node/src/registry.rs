@@ -13,6 +13,9 @@ const DEFAULT: &str = "index.docker.io";
 /// Other common names of the default registry.
 const DEFAULT_ALIASES: [&str; 2] = ["docker.io", "registry-1.docker.io"];
 
+/// The longest host name with a port.
+const HOST_BYTES_MAX: usize = 253 + ":65535".len();
+
 /// A user name and password for a registry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
@@ -73,6 +76,9 @@ fn bare(registry: &str) -> String {
 /// The logins that are valid for an image, the most specific first.
 pub fn for_image(logins: &[Login], image: &str) -> Vec<Login> {
     let (host, path) = split(image);
+    if host.len() > HOST_BYTES_MAX {
+        return vec![];
+    }
     let mut fitting: Vec<Login> =
         logins.iter().filter(|login| fits(&login.registry, host, path)).cloned().collect();
     fitting.sort_by_key(|login| Reverse(login.registry.len()));
@@ -108,12 +114,15 @@ fn fits(registry: &str, host: &str, path: &str) -> bool {
 
 /// Whether a part of a host name matches a pattern, in which `*` stands for any text.
 fn matches(pattern: &str, label: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == label,
-        Some((before, after)) => label.strip_prefix(before).is_some_and(|rest| {
-            (0..=rest.len()).any(|at| rest.get(at..).is_some_and(|rest| matches(after, rest)))
-        }),
+    let Some((first, others)) = pattern.split_once('*') else { return pattern == label };
+    let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
+    let inner = label.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    let Some(mut rest) = inner else { return false };
+    for part in middle.split('*') {
+        let Some((_, after)) = rest.split_once(part) else { return false };
+        rest = after;
     }
+    true
 }
 
 #[cfg(test)]
@@ -182,5 +191,14 @@ mod tests {
                 for_image(&logins, image).into_iter().map(|login| login.registry).collect();
             assert_eq!(found, expected, "{image}");
         }
+    }
+
+    #[test]
+    fn a_pattern_with_many_stars_needs_neither_stack_nor_time() {
+        let label = "a".repeat(60);
+        assert!(matches(&"*".repeat(500_000), &label));
+        assert!(matches(&"*a".repeat(30), &label));
+        assert!(!matches(&format!("{}b*", "*a".repeat(30)), &label));
+        assert!(matches("a*b*c", "abc") && !matches("ab*bc", "abc"));
     }
 }

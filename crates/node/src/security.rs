@@ -129,6 +129,16 @@ impl Security {
         }
     }
 
+    /// The texts that may be copies of the pod's settings.
+    pub(super) fn inherited_texts(&self) -> impl Iterator<Item = &String> {
+        let profiles = [&self.seccomp, &self.app_armor].into_iter();
+        let names = profiles.filter_map(|profile| match profile {
+            Profile::Localhost(name) => Some(name),
+            _ => None,
+        });
+        self.groups.iter().chain(&self.se_linux).chain(names)
+    }
+
     /// The user and group of the container in Docker's format, when the image runs as `image_user`.
     /// Empty for the image's own.
     pub fn user(&self, image_user: &str) -> String {

@@ -6,6 +6,7 @@ mod hashes;
 mod images;
 mod paths;
 mod restarts;
+mod sizes;
 
 use std::time::Duration;
 

@@ -9,7 +9,10 @@ use k8s_openapi::api::core::v1::{
 use model::{Key, LOCAL_DRIVER, Objects, Quantity, VOLUME_NODE, VolumeFolder};
 use sha2::{Digest, Sha256};
 
-use super::{credentials::CredentialNeed, env::Scope, pull_policy::PullPolicy, trust_bundle};
+use super::{
+    credentials::CredentialNeed, env::Scope, pull_policy::PullPolicy, size_budget::SizeBudget,
+    trust_bundle,
+};
 
 /// Most bytes of all files of one volume. An object has at most 1.5 MiB, and a projected volume can
 /// have several objects.
@@ -158,15 +161,21 @@ pub(super) fn hex(digest: &[u8]) -> String {
 
 /// The volumes of a pod, also those that no container mounts (Kubernetes waits for them, too).
 pub fn volumes(spec: &PodSpec, scope: Scope<'_>) -> Vec<VolumeSpec> {
-    spec.volumes.iter().flatten().map(|v| volume(v, spec, scope)).collect()
+    let mut budget = SizeBudget::of_volumes();
+    spec.volumes.iter().flatten().map(|v| volume(v, spec, scope, &mut budget)).collect()
 }
 
-fn volume(volume: &Volume, spec: &PodSpec, scope: Scope<'_>) -> VolumeSpec {
+fn volume(
+    volume: &Volume,
+    spec: &PodSpec,
+    scope: Scope<'_>,
+    budget: &mut SizeBudget,
+) -> VolumeSpec {
     let set_up = |m: String| match m.is_empty() {
         true => m,
         false => format!("MountVolume.SetUp failed for volume {:?} : {m}", volume.name),
     };
-    let source = source(volume, spec, scope).and_then(check_size).map_err(set_up);
+    let source = source(volume, spec, scope, budget).and_then(check_size).map_err(set_up);
     let group = spec.security_context.as_ref().and_then(|s| s.fs_group);
     let group = group.and_then(|group| u32::try_from(group).ok());
     let read_only = volume.persistent_volume_claim.as_ref().and_then(|claim| claim.read_only)
@@ -239,18 +248,23 @@ fn check_size(source: Source) -> Result<Source, String> {
     Err(format!("its files hold {bytes} bytes, at most {VOLUME_BYTES_MAX} are allowed"))
 }
 
-fn source(volume: &Volume, spec: &PodSpec, scope: Scope<'_>) -> Result<Source, String> {
+fn source(
+    volume: &Volume,
+    spec: &PodSpec,
+    scope: Scope<'_>,
+    budget: &mut SizeBudget,
+) -> Result<Source, String> {
     const MODE: i32 = 0o644;
     if let Some(s) = &volume.config_map {
         let mode = s.default_mode.unwrap_or(MODE);
         let found = scope.config_map(&s.name);
-        let files = of_config_map(found, s.items.as_deref(), s.optional, mode)?;
+        let files = of_config_map(found, s.items.as_deref(), s.optional, mode, budget)?;
         return Ok(Source::Files(Files { files, secret: false }));
     }
     if let Some(s) = &volume.secret {
         let name = s.secret_name.as_deref().unwrap_or_default();
         let mode = s.default_mode.unwrap_or(MODE);
-        let files = of_secret(scope.secret(name), s.items.as_deref(), s.optional, mode)?;
+        let files = of_secret(scope.secret(name), s.items.as_deref(), s.optional, mode, budget)?;
         return Ok(Source::Files(Files { files, secret: true }));
     }
     if let Some(s) = &volume.empty_dir {
@@ -282,7 +296,7 @@ fn source(volume: &Volume, spec: &PodSpec, scope: Scope<'_>) -> Result<Source, S
     }
     if let Some(s) = &volume.downward_api {
         let mode = s.default_mode.unwrap_or(MODE);
-        let files = downward(s.items.as_deref().unwrap_or_default(), mode, spec, scope)?;
+        let files = downward(s.items.as_deref().unwrap_or_default(), mode, spec, scope, budget)?;
         return Ok(Source::Files(Files { files, secret: false }));
     }
     if let Some(s) = &volume.projected {
@@ -291,22 +305,30 @@ fn source(volume: &Volume, spec: &PodSpec, scope: Scope<'_>) -> Result<Source, S
         for part in s.sources.iter().flatten() {
             if let Some(p) = &part.config_map {
                 let found = scope.config_map(&p.name);
-                all.files.extend(of_config_map(found, p.items.as_deref(), p.optional, mode)?);
+                all.files.extend(of_config_map(
+                    found,
+                    p.items.as_deref(),
+                    p.optional,
+                    mode,
+                    budget,
+                )?);
             } else if let Some(p) = &part.secret {
                 let found = scope.secret(&p.name);
-                all.files.extend(of_secret(found, p.items.as_deref(), p.optional, mode)?);
+                all.files.extend(of_secret(found, p.items.as_deref(), p.optional, mode, budget)?);
                 all.secret = true;
             } else if let Some(p) = &part.downward_api {
                 let items = p.items.as_deref().unwrap_or_default();
-                all.files.extend(downward(items, mode, spec, scope)?);
+                all.files.extend(downward(items, mode, spec, scope, budget)?);
             } else if let Some(p) = &part.service_account_token {
-                all.files.extend(token(p, mode, spec, scope)?);
+                all.files.extend(charge(token(p, mode, spec, scope)?, budget)?);
                 all.secret = true;
             } else if let Some(p) = &part.pod_certificate {
-                all.files.extend(certificate(p, mode, spec, scope)?);
+                all.files.extend(charge(certificate(p, mode, spec, scope)?, budget)?);
                 all.secret = true;
             } else if let Some(p) = &part.cluster_trust_bundle {
+                budget.check()?;
                 let bytes = trust_bundle::certificates(p, scope)?.into_bytes();
+                budget.charge(bytes.len())?;
                 let file = File { bytes, mode: bits(mode), user: None };
                 all.files.insert(inside(&p.path)?, file);
             } else {
@@ -373,23 +395,24 @@ fn nfs(source: &NFSVolumeSource, options: &[String]) -> Source {
 
 type FileMap = BTreeMap<String, File>;
 
+fn charge(files: FileMap, budget: &mut SizeBudget) -> Result<FileMap, String> {
+    files.values().try_for_each(|file| budget.charge(file.bytes.len()))?;
+    Ok(files)
+}
+
 fn of_config_map(
     map: Result<&ConfigMap, String>,
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
     mode: i32,
+    budget: &mut SizeBudget,
 ) -> Result<FileMap, String> {
     let entries = match map {
-        Ok(map) => {
-            let text = map.data.iter().flatten();
-            let text = text.map(|(k, v)| (k.clone(), v.clone().into_bytes()));
-            let binary = map.binary_data.iter().flatten().map(|(k, v)| (k.clone(), v.0.clone()));
-            text.chain(binary).collect()
-        }
+        Ok(map) => Entries { text: map.data.as_ref(), binary: map.binary_data.as_ref() },
         Err(_) if optional == Some(true) => return Ok(FileMap::new()),
         Err(message) => return Err(message),
     };
-    project(entries, items, optional, mode)
+    project(entries, items, optional, mode, budget)
 }
 
 fn of_secret(
@@ -397,36 +420,56 @@ fn of_secret(
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
     mode: i32,
+    budget: &mut SizeBudget,
 ) -> Result<FileMap, String> {
     let entries = match secret {
-        Ok(s) => s.data.iter().flatten().map(|(k, v)| (k.clone(), v.0.clone())).collect(),
+        Ok(secret) => Entries { text: None, binary: secret.data.as_ref() },
         Err(_) if optional == Some(true) => return Ok(FileMap::new()),
         Err(message) => return Err(message),
     };
-    project(entries, items, optional, mode)
+    project(entries, items, optional, mode, budget)
+}
+
+/// The data of a ConfigMap or a Secret.
+#[derive(Clone, Copy)]
+struct Entries<'a> {
+    text: Option<&'a BTreeMap<String, String>>,
+    binary: Option<&'a BTreeMap<String, k8s_openapi::ByteString>>,
+}
+
+impl<'a> Entries<'a> {
+    fn get(self, key: &str) -> Option<&'a [u8]> {
+        let binary = self.binary.and_then(|all| all.get(key)).map(|value| value.0.as_slice());
+        binary.or_else(|| Some(self.text?.get(key)?.as_bytes()))
+    }
+
+    fn all(self) -> impl Iterator<Item = (&'a String, &'a [u8])> {
+        let text = self.text.into_iter().flatten().map(|(key, value)| (key, value.as_bytes()));
+        text.chain(self.binary.into_iter().flatten().map(|(key, value)| (key, value.0.as_slice())))
+    }
 }
 
 /// The files of all entries under their own names, or of the chosen `items` under their paths.
 fn project(
-    entries: BTreeMap<String, Vec<u8>>,
+    entries: Entries<'_>,
     items: Option<&[KeyToPath]>,
     optional: Option<bool>,
     mode: i32,
+    budget: &mut SizeBudget,
 ) -> Result<FileMap, String> {
     let mut files = FileMap::new();
-    let Some(items) = items.filter(|items| !items.is_empty()) else {
-        for (name, bytes) in entries {
-            files.insert(inside(&name)?, File { bytes, mode: bits(mode), user: None });
-        }
-        return Ok(files);
+    let mut add = |path: &str, bytes: &[u8], mode: i32| -> Result<(), String> {
+        budget.charge(path.len() + bytes.len())?;
+        files.insert(inside(path)?, File { bytes: bytes.to_vec(), mode: bits(mode), user: None });
+        Ok(())
     };
+    let items = items.unwrap_or_default();
+    if items.is_empty() {
+        entries.all().try_for_each(|(name, bytes)| add(name, bytes, mode))?;
+    }
     for item in items {
         match entries.get(&item.key) {
-            Some(bytes) => {
-                let mode = bits(item.mode.unwrap_or(mode));
-                let bytes = bytes.clone();
-                files.insert(inside(&item.path)?, File { bytes, mode, user: None });
-            }
+            Some(bytes) => add(&item.path, bytes, item.mode.unwrap_or(mode))?,
             None if optional == Some(true) => {}
             None => return Err(format!("references non-existent config key: {}", item.key)),
         }
@@ -439,7 +482,9 @@ fn downward(
     mode: i32,
     spec: &PodSpec,
     scope: Scope<'_>,
+    budget: &mut SizeBudget,
 ) -> Result<FileMap, String> {
+    budget.check()?;
     let none = Container::default();
     let own = spec.containers.first().unwrap_or(&none);
     let mut files = FileMap::new();
@@ -451,6 +496,7 @@ fn downward(
         };
         let mode = bits(item.mode.unwrap_or(mode));
         let bytes = text.into_bytes();
+        budget.charge(bytes.len())?;
         files.insert(inside(&item.path)?, File { bytes, mode, user: None });
     }
     Ok(files)

@@ -1,0 +1,67 @@
+//! Limits the bytes that the agent makes from one pod.
+//!
+//! A small pod can refer to the same large value many times. Each copy is charged before the next
+//! one is made, so the memory and time for a pod are bounded whatever its manifest says.
+
+/// Most bytes of one variable with its name, or of one argument: Linux starts no program with a
+/// longer one (`MAX_ARG_STRLEN`, which includes the final zero byte).
+pub const STRING_BYTES_MAX: usize = (128 << 10) - 1;
+/// Most bytes of the variables, arguments and settings of all containers of a pod. Linux usually
+/// takes 2 MiB for one program.
+pub const CONTAINERS_BYTES_MAX: usize = 8 << 20;
+/// Most bytes of the files in all volumes of a pod: two volumes of the largest size.
+pub const VOLUMES_BYTES_MAX: usize = 32 << 20;
+/// The memory that a value needs beside its content, so that empty values count too.
+const OVERHEAD_BYTES: usize = 32;
+
+/// The bytes that a part of a pod may still use.
+#[derive(Debug)]
+pub struct SizeBudget {
+    subject: &'static str,
+    bytes_max: usize,
+    used_bytes: usize,
+}
+
+/// A pod needs more than its budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{subject} need more than {} MiB together: use fewer or smaller ones", bytes_max >> 20)]
+pub struct BudgetError {
+    subject: &'static str,
+    bytes_max: usize,
+}
+
+/// The reasons of containers and volumes are the text of their status.
+impl From<BudgetError> for String {
+    fn from(error: BudgetError) -> Self {
+        error.to_string()
+    }
+}
+
+impl SizeBudget {
+    /// The budget for all containers of a pod.
+    pub fn of_containers() -> Self {
+        let subject = "the variables, arguments and settings of the pod's containers";
+        Self { subject, bytes_max: CONTAINERS_BYTES_MAX, used_bytes: 0 }
+    }
+
+    /// The budget for all volumes of a pod.
+    pub fn of_volumes() -> Self {
+        Self {
+            subject: "the files of the pod's volumes",
+            bytes_max: VOLUMES_BYTES_MAX,
+            used_bytes: 0,
+        }
+    }
+
+    /// Charges one value. After a failure, every later call fails too.
+    pub fn charge(&mut self, bytes: usize) -> Result<(), BudgetError> {
+        self.used_bytes = self.used_bytes.saturating_add(bytes).saturating_add(OVERHEAD_BYTES);
+        self.check()
+    }
+
+    /// Fails when the budget is exceeded.
+    pub fn check(&self) -> Result<(), BudgetError> {
+        let Self { subject, bytes_max, used_bytes } = *self;
+        if used_bytes <= bytes_max { Ok(()) } else { Err(BudgetError { subject, bytes_max }) }
+    }
+}
