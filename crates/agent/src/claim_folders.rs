@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::restore::Restore;
 use super::{
+    descriptor::{Descriptor, remove_tree},
     disk::{component, directory, names},
     size_limit::{QuotaMount, is_limited},
 };
@@ -301,7 +302,7 @@ impl ClaimFolders {
     /// Deletes the data of removed folders; for many files this takes long.
     pub fn sweep(&self) -> io::Result<()> {
         let removed = self.root.join(REMOVED);
-        let delete = |name: &String| absent_is_fine(fs::remove_dir_all(removed.join(name)));
+        let delete = |name: &String| absent_is_fine(remove_tree(&removed.join(name)));
         // One folder that cannot be deleted does not keep the others.
         let results: Vec<io::Result<()>> = names(&removed)?.iter().map(delete).collect();
         results.into_iter().collect()
@@ -335,25 +336,34 @@ pub(super) fn give_to_group(path: &Path, group: u32, may_keep: bool) -> io::Resu
     if may_keep && meta.gid() == group && meta.mode() & OF_GROUP == OF_GROUP {
         return Ok(());
     }
-    give_all(path, group)
+    give_all(&Descriptor::open(path)?, group, 0)
 }
 
-/// A folder gets the group after its files, so that an interrupted change is repeated.
-fn give_all(folder: &Path, group: u32) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        let kind = entry.file_type()?;
+/// Most directories inside each other that get a group; each holds a descriptor and a stack frame.
+const DEPTH_MAX: usize = 512;
+
+/// A folder gets the group after its files, so that an interrupted change is repeated. Another pod
+/// may use the folder meanwhile, so no name is resolved twice.
+fn give_all(folder: &Descriptor, group: u32, depth: usize) -> io::Result<()> {
+    if depth > DEPTH_MAX {
+        let text = format!("fsGroup: more than {DEPTH_MAX} directories are inside each other");
+        return Err(io::Error::other(text));
+    }
+    let names = fs::read_dir(folder.path())?.map(|entry| Ok(entry?.file_name()));
+    for name in names.collect::<io::Result<Vec<_>>>()? {
+        let entry = folder.child(&name)?;
+        let kind = entry.metadata()?.file_type();
         if kind.is_dir() {
-            give_all(&entry.path(), group)?;
+            give_all(&entry, group, depth + 1)?;
             continue;
         }
-        lchown(entry.path(), None, Some(group))?;
+        lchown(folder.path().join(&name), None, Some(group))?;
         if kind.is_file() {
             set_mode(&entry.path(), 0o060)?;
         }
     }
-    lchown(folder, None, Some(group))?;
-    set_mode(folder, OF_GROUP)
+    std::os::unix::fs::chown(folder.path(), None, Some(group))?;
+    set_mode(&folder.path(), OF_GROUP)
 }
 
 fn set_mode(path: &Path, more: u32) -> io::Result<()> {

@@ -4,6 +4,9 @@
 //! (Secrets, `medium: Memory`): `volumes/<name>` with the content, `written/<name>` with the hash
 //! of the content. The data of claims are in [`ClaimFolders`]. Calls block; the caller moves them
 //! off the event loop.
+//!
+//! The mounts of parts of volumes are in a directory of their own, by uid. It is never removed
+//! recursively, which would reach the data of claims.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +19,6 @@ use std::{
 
 use nix::{
     errno::Errno,
-    fcntl::OFlag,
     mount::{MntFlags, MsFlags, mount, umount2},
 };
 use node::{
@@ -27,7 +29,8 @@ use node::{
 
 use super::{
     claim_folders::{ClaimFolders, give_to_group},
-    failpoint,
+    descriptor::remove_tree,
+    failpoint, sub_path,
     upkeep::folder_bytes,
 };
 
@@ -39,6 +42,7 @@ pub const MESSAGE_BYTES_MAX: usize = 4096;
 pub struct Disk {
     root: PathBuf,
     memory: PathBuf,
+    sub_paths: PathBuf,
     claims: ClaimFolders,
 }
 
@@ -46,7 +50,14 @@ impl Disk {
     /// `root` is on a disk (`/var/lib/mainstay`), `memory` on a tmpfs (`/run/mainstay`), `claims`
     /// keeps the data of claims.
     pub fn new(root: impl Into<PathBuf>, memory: impl Into<PathBuf>, claims: ClaimFolders) -> Self {
-        Self { root: root.into(), memory: memory.into(), claims }
+        let memory: PathBuf = memory.into();
+        Self { root: root.into(), sub_paths: memory.join("subpaths"), memory, claims }
+    }
+
+    /// The same folders, with the mounts of parts of volumes in `dir`.
+    #[must_use]
+    pub fn with_sub_paths_in(self, dir: PathBuf) -> Self {
+        Self { sub_paths: dir, ..self }
     }
 
     /// The volumes of every pod that has a directory, by uid and name, with the hash of their last
@@ -138,17 +149,41 @@ impl Disk {
         }
     }
 
-    /// The path on the node that appears in a container at `mount`. A container that starts again
-    /// gets the old content while the new content is unknown, because no server issues a token or a
+    /// The path on the node that appears at the mount with this index in a container.
+    pub fn container_source(
+        &self,
+        want: &Assignment,
+        container: &str,
+        index: usize,
+        mount: &Mount,
+    ) -> io::Result<PathBuf> {
+        let volume = self.mount_source(want, mount)?;
+        if mount.sub_path.is_empty() {
+            return Ok(volume);
+        }
+        let part = sub_path::open(&volume, &mount.sub_path)?;
+        let dir = self.sub_paths.join(component(&want.uid)?);
+        directory(&dir, 0o700)?;
+        sub_path::bind(&part, dir.join(format!("{}.{index}", component(container)?)))
+    }
+
+    fn release_sub_paths(&self, uid: &str) -> io::Result<()> {
+        let dir = self.sub_paths.join(uid);
+        names(&dir)?.into_iter().try_for_each(|name| sub_path::release(&dir.join(name)))?;
+        remove_empty(&dir)
+    }
+
+    /// The path on the node of the whole volume of `mount`. A container that starts again gets the
+    /// old content while the new content is unknown, because no server issues a token or a
     /// ConfigMap is gone.
-    pub fn mount_source(&self, want: &Assignment, mount: &Mount) -> io::Result<PathBuf> {
+    fn mount_source(&self, want: &Assignment, mount: &Mount) -> io::Result<PathBuf> {
         let not_ready = || io::Error::other(format!("volume {:?} is not ready", mount.volume));
         let volume = want.volumes.iter().find(|v| v.name == mount.volume).ok_or_else(not_ready)?;
         let below = |base: &Path| -> io::Result<PathBuf> {
             let pod = base.join("pods").join(component(&want.uid)?);
             Ok(pod.join("volumes").join(component(&mount.volume)?))
         };
-        let base = match &volume.source {
+        Ok(match &volume.source {
             Ok(Source::Host { path, .. }) => PathBuf::from(path),
             Ok(Source::Folder { folder, .. }) => self.claims.mountable(folder)?,
             Ok(source) => below(self.base(source))?,
@@ -156,8 +191,7 @@ impl Disk {
                 let kept = [below(&self.memory)?, below(&self.root)?];
                 kept.into_iter().find(|dir| dir.exists()).ok_or_else(not_ready)?
             }
-        };
-        if mount.sub_path.is_empty() { Ok(base) } else { sub_path(&base, &mount.sub_path) }
+        })
     }
 
     /// The path of a file in the agent's folder.
@@ -228,12 +262,13 @@ impl Disk {
     /// Removes the files of a pod. Host paths and the data of claims stay.
     pub fn remove(&self, uid: &str) -> io::Result<()> {
         let uid = component(uid)?;
+        self.release_sub_paths(uid)?;
         let volumes = self.memory.join("pods").join(uid).join("volumes");
         for name in names(&volumes)? {
             unmount(&volumes.join(name))?;
         }
         for base in [&self.memory, &self.root] {
-            match fs::remove_dir_all(base.join("pods").join(uid)) {
+            match remove_tree(&base.join("pods").join(uid)) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
                 _ => {}
             }
@@ -244,10 +279,17 @@ impl Disk {
 
     /// Removes the files of all pods.
     pub fn remove_all(&self) -> io::Result<()> {
-        for uid in self.list()?.into_keys() {
+        for uid in names(&self.sub_paths)?.into_iter().chain(self.list()?.into_keys()) {
             self.remove(&uid)?;
         }
-        Ok(())
+        remove_empty(&self.sub_paths)
+    }
+}
+
+fn remove_empty(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
     }
 }
 
@@ -357,7 +399,7 @@ fn write_owned(path: &Path, file: &File, group: Option<u32>) -> io::Result<()> {
 /// the new ones, never a mixture.
 fn swap(dir: &Path, files: &Files, volume: &VolumeSpec) -> io::Result<()> {
     let fresh = format!("..{}", volume.hash());
-    let _absent = fs::remove_dir_all(dir.join(&fresh));
+    let _absent = remove_tree(&dir.join(&fresh));
     owned_directory(&dir.join(&fresh), 0o755, volume.group)?;
     for (path, file) in &files.files {
         let mut at = dir.join(&fresh);
@@ -386,7 +428,7 @@ fn swap(dir: &Path, files: &Files, volume: &VolumeSpec) -> io::Result<()> {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
         if name.starts_with("..") && name != "..data" && name != fresh {
-            fs::remove_dir_all(dir.join(&*name))?;
+            remove_tree(&dir.join(&*name))?;
         } else if !name.starts_with("..") && !tops.contains(&*name) {
             fs::remove_file(dir.join(&*name))?;
         }
@@ -417,29 +459,6 @@ fn host(path: &Path, kind: HostKind) -> io::Result<()> {
         HostKind::FileOrCreate if meta.is_err() => write(path, b"", 0o644),
         HostKind::FileOrCreate => must(fs::FileType::is_file, "file"),
     }
-}
-
-/// The part of a volume at `sub`, created as a directory with the mode of the volume when absent. A
-/// symlink that leads out of the volume is refused.
-fn sub_path(base: &Path, sub: &str) -> io::Result<PathBuf> {
-    let base = fs::canonicalize(base)?;
-    let mut path = base.clone();
-    for part in sub.split('/') {
-        let next = path.join(part);
-        if fs::symlink_metadata(&next).is_err() {
-            fs::create_dir(&next)?;
-            // A running container may put a symlink in the directory's place.
-            let flags = OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY;
-            let created =
-                fs::OpenOptions::new().read(true).custom_flags(flags.bits()).open(&next)?;
-            created.set_permissions(fs::metadata(&base)?.permissions())?;
-        }
-        path = fs::canonicalize(&next)?;
-        if !path.starts_with(&base) {
-            return Err(io::Error::other(format!("subPath {sub:?} leads out of its volume")));
-        }
-    }
-    Ok(path)
 }
 
 #[cfg(test)]
@@ -572,27 +591,70 @@ mod tests {
         assert_eq!(text("disk"), None);
     }
 
-    #[test]
-    fn a_sub_path_cannot_leave_its_volume() {
-        let (_dir, disk) = disk();
-        let want = pod(vec![empty(None)]);
-        disk.write(&want).unwrap();
-        let at = disk.mount_source(&want, &mount("")).unwrap();
-        assert_eq!(disk.mount_source(&want, &mount("a/b")).unwrap(), at.join("a/b"));
-        symlink("/etc", at.join("out")).unwrap();
-        let refused = disk.mount_source(&want, &mount("out/passwd")).unwrap_err();
-        assert_eq!(refused.to_string(), "subPath \"out/passwd\" leads out of its volume");
+    /// Runs a test in a thread with mounts of its own, which end with the thread.
+    fn with_own_mounts(test: impl FnOnce() + Send + 'static) {
+        let run = move || {
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS)?;
+            let private = MsFlags::MS_PRIVATE | MsFlags::MS_REC;
+            nix::mount::mount(None::<&str>, "/", None::<&str>, private, None::<&str>)?;
+            test();
+            nix::Result::Ok(())
+        };
+        if std::thread::spawn(run).join().unwrap().is_err() {
+            fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
+        }
     }
 
-    /// Must not happen: a user who may write to a volume cannot write to its `subPath`.
     #[test]
-    fn a_new_sub_path_has_the_mode_of_its_volume() {
-        let dir = tempfile::tempdir().unwrap();
-        directory(dir.path(), 0o2777).unwrap();
-        let deep = sub_path(dir.path(), "pages/images").unwrap();
-        for path in [deep.parent().unwrap(), &deep] {
-            assert_eq!(fs::metadata(path).unwrap().mode() & 0o7777, 0o2777);
-        }
+    fn a_sub_path_that_becomes_a_link_still_shows_the_volume() {
+        with_own_mounts(|| {
+            let (dir, disk) = disk();
+            let want = pod(vec![empty(None)]);
+            disk.write(&want).unwrap();
+            let at = disk.mount_source(&want, &mount("")).unwrap();
+            let source = disk.container_source(&want, "c", 0, &mount("d")).unwrap();
+            fs::write(at.join("d/file"), "of the pod").unwrap();
+            fs::write(dir.path().join("file"), "of the node").unwrap();
+            fs::rename(at.join("d"), at.join("moved")).unwrap();
+            symlink(dir.path(), at.join("d")).unwrap();
+            assert_eq!(fs::read_to_string(source.join("file")).unwrap(), "of the pod");
+            let refused = disk.container_source(&want, "c", 0, &mount("d")).unwrap_err();
+            assert_eq!(refused.to_string(), "subPath \"d\" leads out of its volume");
+            disk.remove("u1").unwrap();
+            assert!(!source.exists());
+        });
+    }
+
+    #[test]
+    fn a_restarted_container_gets_the_new_file_of_its_sub_path() {
+        with_own_mounts(|| {
+            let (_dir, disk) = disk();
+            for text in ["old", "new"] {
+                let want = pod(vec![files(&[("a", text)], false)]);
+                disk.write(&want).unwrap();
+                let source = disk.container_source(&want, "c", 0, &mount("a")).unwrap();
+                assert_eq!(fs::read_to_string(source).unwrap(), text);
+            }
+            disk.remove("u1").unwrap();
+        });
+    }
+
+    #[test]
+    fn a_later_agent_unmounts_sub_paths_and_keeps_their_data() {
+        with_own_mounts(|| {
+            let (dir, disk) = disk();
+            let data = dir.path().join("data");
+            fs::create_dir(&data).unwrap();
+            let path = data.display().to_string();
+            let want = pod(vec![volume(Source::Host { path, kind: HostKind::Directory }, None)]);
+            let source = disk.container_source(&want, "c", 0, &mount("db")).unwrap();
+            fs::write(source.join("rows"), "1").unwrap();
+            let at = |name: &str| dir.path().join(name);
+            let later = Disk::new(at("disk"), at("memory"), ClaimFolders::new(at("volumes")));
+            later.remove_all().unwrap();
+            assert!(!later.sub_paths.exists());
+            assert_eq!(fs::read_to_string(data.join("db/rows")).unwrap(), "1");
+        });
     }
 
     #[test]

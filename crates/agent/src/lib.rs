@@ -16,6 +16,7 @@ pub mod claim_folders;
 mod clock;
 pub mod command;
 pub mod conntrack;
+mod descriptor;
 pub mod disk;
 pub mod dns;
 pub mod docker;
@@ -47,6 +48,7 @@ mod size_limit;
 mod static_pods;
 mod steering;
 pub mod streams;
+mod sub_path;
 pub mod summary;
 pub mod survey;
 pub mod traffic;
@@ -190,7 +192,12 @@ impl Options {
     }
 
     fn disk(&self) -> Disk {
+        // Beside `memory`, which `agent stop --clean` of every release removes recursively. No name
+        // of a node has an underscore.
+        let mut sub_paths = self.memory.clone().into_os_string();
+        sub_paths.push("_subpaths");
         Disk::new(self.dir.join("pods"), self.memory.join("pods"), self.claims())
+            .with_sub_paths_in(sub_paths.into())
     }
 
     /// The folders with the data of claims.
@@ -1338,7 +1345,7 @@ fn remove_all_but(folder: &Path, kept: &str) -> Vec<String> {
 }
 
 fn remove_folder(folder: &Path) -> Option<String> {
-    match std::fs::remove_dir_all(folder) {
+    match descriptor::remove_tree(folder) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
             Some(format!("{}: {e}", folder.display()))
         }

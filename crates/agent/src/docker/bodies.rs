@@ -139,7 +139,7 @@ pub(super) fn mounts(
         }
     };
     let mut all = vec![];
-    for mount in &spec.mounts {
+    for (index, mount) in spec.mounts.iter().enumerate() {
         if let Some(shown) = spec.volume_images.iter().find(|v| v.volume == mount.volume) {
             all.push(image_mount(shown, mount));
             continue;
@@ -150,7 +150,7 @@ pub(super) fn mounts(
             all.push(nfs_mount((server, path, options), mount, read_only));
             continue;
         }
-        let source = disk.mount_source(want, mount)?;
+        let source = disk.container_source(want, &make.name, index, mount)?;
         all.push(bind(source, &mount.path, read_only, mount.propagation));
     }
     let taken = |path: &str| spec.mounts.iter().any(|m| m.path == path);
