@@ -6,6 +6,7 @@
 
 mod bodies;
 mod holdings;
+mod nfs;
 mod sweep;
 mod terminals;
 
@@ -307,10 +308,14 @@ impl Machine {
         }
     }
 
+    fn api_version(&self) -> (usize, usize) {
+        let version = self.docker.client_version();
+        (version.major_version, version.minor_version)
+    }
+
     /// Whether the engine can mount an image into a container (API 1.48).
     fn mounts_images(&self) -> bool {
-        let version = self.docker.client_version();
-        (version.major_version, version.minor_version) >= (1, 48)
+        self.api_version() >= (1, 48)
     }
 
     /// The mount of an image's layers, for an engine that cannot mount images.
@@ -555,11 +560,13 @@ impl Runtime for Machine {
     }
 
     async fn create_container(&self, want: &Assignment, make: &Make) -> Result<(), Error> {
-        let (wanted, made) = (want.clone(), make.clone());
+        let (mut wanted, made) = (want.clone(), make.clone());
+        nfs::choose_versions(&mut wanted, &make.name).await;
         let mut mounts = self.blocking(move |disk| mounts(disk, &wanted, &made)).await?;
         failpoint::reached("after-container-files");
         let spec = want.container(&make.name);
         let spec = spec.ok_or_else(|| Error::Refused(format!("no container {:?}", make.name)))?;
+        bodies::check_sub_paths(&mounts, self.api_version())?;
         if !self.mounts_images() {
             for mount in mounts.iter_mut().filter(|m| m.typ == Some(MountType::IMAGE)) {
                 *mount = self.layers_mount(mount).await?;
@@ -1019,6 +1026,13 @@ mod tests {
         assert_eq!(mount("", false), (whole, None));
         let read = "nfs :/all addr=files.example.org,ro,nfsvers=4".to_owned();
         assert_eq!(mount("2026", true), (read, Some("2026".to_owned())));
+
+        let is_accepted = |sub: &str, version| {
+            let mount = bodies::nfs_mount(("files", "/all", &[]), &at(sub), false);
+            bodies::check_sub_paths(&[mount], version).is_ok()
+        };
+        assert!(is_accepted("", (1, 41)) && is_accepted("2026", (1, 45)));
+        assert!(!is_accepted("2026", (1, 44)), "the container would get the whole export");
     }
 
     #[test]

@@ -173,6 +173,7 @@ pub use tally::{COMMIT_SECONDS, CommitTally};
 pub use unit::{Atomic, GitSourceUnits};
 pub use unstored::{ANSWERED, ContainerMetrics, METRICS, NodeMetrics, PodMetrics, VirtualResource};
 pub use unsupported::{is_kubernetes_group, known_kubernetes_kind, unsupported};
+pub use volume_source::nfs_host;
 pub use workload::{is_workload, workloads};
 pub use write::{
     Admitted, admit_built_in as admit, adopt, create_built_in as create, to_object, update,

@@ -189,10 +189,22 @@ pub(super) fn host_path(at: &str, source: &HostPathVolumeSource, check: &mut Che
     check.one_of(format!("{at}.hostPath.type"), of_type, &HOST_PATH_TYPES);
 }
 
+/// The host name or the address of an NFS server, without the brackets of IPv6. `None` for any
+/// other text: it would become a part of the mount options.
+pub fn nfs_host(server: &str) -> Option<&str> {
+    let bare = server.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(server);
+    let is_of_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
+    let is_name = (1..=254).contains(&server.len()) && server.bytes().all(is_of_name);
+    (is_name || bare.parse::<std::net::IpAddr>().is_ok()).then_some(bare)
+}
+
 /// Validates a folder of an NFS server.
 pub(super) fn nfs(at: &str, nfs: &NFSVolumeSource, check: &mut Check) {
     if nfs.server.is_empty() {
         check.required(format!("{at}.nfs.server"), "");
+    } else if nfs_host(&nfs.server).is_none() {
+        let text = "is not a host name or an IP address, so no node mounts the volume";
+        check.warn(format!("{at}.nfs.server"), text);
     }
     let field = format!("{at}.nfs.path");
     if nfs.path.is_empty() {

@@ -286,7 +286,7 @@ fn source(
         return of_claim(claim, found, spec);
     }
     if let Some(s) = &volume.nfs {
-        return Ok(nfs(s, &[]));
+        return nfs(s, &[]);
     }
     if let Some(s) = &volume.image {
         let reference = s.reference.clone().filter(|reference| !reference.is_empty());
@@ -383,14 +383,17 @@ fn of_claim(claim: &Key, volume: &PersistentVolume, pod: &PodSpec) -> Result<Sou
         return host_path(&host.path, host.type_.as_deref().unwrap_or_default());
     }
     if let Some(source) = spec.nfs {
-        return Ok(nfs(&source, spec.mount_options.as_deref().unwrap_or_default()));
+        return nfs(&source, spec.mount_options.as_deref().unwrap_or_default());
     }
     Err("this kind of PersistentVolume is not supported".to_owned())
 }
 
-fn nfs(source: &NFSVolumeSource, options: &[String]) -> Source {
-    let (server, path) = (source.server.clone(), source.path.clone());
-    Source::Nfs { server, path, options: options.to_vec() }
+fn nfs(source: &NFSVolumeSource, options: &[String]) -> Result<Source, String> {
+    let Some(server) = kinds::nfs_host(&source.server) else {
+        return Err(format!("nfs.server {:?} must be a host name or an IP address", source.server));
+    };
+    let (server, path) = (server.to_owned(), source.path.clone());
+    Ok(Source::Nfs { server, path, options: options.to_vec() })
 }
 
 type FileMap = BTreeMap<String, File>;
@@ -753,6 +756,10 @@ mod tests {
                 json!({"hostPath": {"path": "/var/../etc"}}),
                 "hostPath \"/var/../etc\" must be absolute and without \"..\"",
             ),
+            (
+                json!({"nfs": {"server": "files,port=18080", "path": "/"}}),
+                "nfs.server \"files,port=18080\" must be a host name or an IP address",
+            ),
             (json!({"cephfs": {"monitors": []}}), "this kind of volume is not supported"),
         ] {
             let spec = spec_of(volume);
@@ -768,5 +775,18 @@ mod tests {
         assert_eq!(mode(0o644), mode(0o644));
         assert_ne!(mode(0o644), mode(0o600));
         assert_ne!(spec_of(json!({"emptyDir": {}})).hash(), mode(0o644));
+    }
+
+    #[test]
+    fn an_nfs_server_is_a_name_or_an_address() {
+        for (text, host) in
+            [("nas.lan", "nas.lan"), ("fd00::1", "fd00::1"), ("[fd00::1]", "fd00::1")]
+        {
+            let source = spec_of(json!({"nfs": {"server": text, "path": "/"}})).source;
+            assert_eq!(
+                source,
+                Ok(Source::Nfs { server: host.into(), path: "/".into(), options: vec![] })
+            );
+        }
     }
 }

@@ -194,6 +194,21 @@ pub(super) fn nfs_mount(
     }
 }
 
+/// The first version of Docker's API that mounts a part of a volume (Docker 26).
+const SUB_PATH_API: (usize, usize) = (1, 45);
+
+/// Refuses a `subPath` that the engine would ignore: the container would get the whole export.
+pub(super) fn check_sub_paths(mounts: &[BindMount], api: (usize, usize)) -> Result<(), Error> {
+    let mut parts = mounts.iter().filter_map(|m| m.volume_options.as_ref()?.subpath.as_ref());
+    match parts.next().filter(|_| api < SUB_PATH_API) {
+        None => Ok(()),
+        Some(part) => Err(Error::Refused(format!(
+            "subPath {part:?} of an NFS volume needs Docker 26 or newer on the node: upgrade \
+             Docker, or add the directory to nfs.path"
+        ))),
+    }
+}
+
 fn local_driver(options: [(&str, &str); 3]) -> MountVolumeOptionsDriverConfig {
     MountVolumeOptionsDriverConfig {
         name: Some("local".to_owned()),
