@@ -59,8 +59,15 @@ fn validate_address(at: &str, address: &EndpointAddress, check: &mut Check) {
     }
 }
 
+/// The address of a stored endpoint, unless it is an IPv4 address in IPv6 form that validation
+/// refuses (`::ffff:127.0.0.1`). A socket treats that form as the IPv4 address.
+pub fn endpoint_address(text: &str) -> Option<IpAddr> {
+    text.parse().ok().filter(|ip: &IpAddr| ip.to_canonical() == *ip || unusable(*ip).is_none())
+}
+
 /// The reason why traffic cannot be sent to an address.
 pub(super) fn unusable(ip: IpAddr) -> Option<&'static str> {
+    let ip = ip.to_canonical();
     let (link_local, multicast) = match ip {
         IpAddr::V4(ip) => (ip.is_link_local(), ip.octets()[..3] == [224, 0, 0]),
         IpAddr::V6(ip) => (ip.is_unicast_link_local(), ip.segments()[0] == 0xff02),
@@ -92,5 +99,22 @@ fn validate_port(at: &str, port: &EndpointPort, several: bool, check: &mut Check
     if let Some(protocol) = port.app_protocol.as_deref() {
         let rules = names::qualified_name(protocol);
         check.text(&format!("{at}.appProtocol"), protocol, rules);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ipv6_form_of_an_ipv4_address_follows_the_same_rules() {
+        for ip in ["127.0.0.1", "169.254.0.7", "0.0.0.0", "224.0.0.1"] {
+            let mapped = format!("::ffff:{ip}");
+            assert!(unusable(mapped.parse().unwrap()).is_some(), "{mapped}");
+            assert_eq!(endpoint_address(&mapped), None);
+        }
+        for ip in ["192.0.2.1", "::ffff:192.0.2.1", "fd00::1"] {
+            assert_eq!(endpoint_address(ip), Some(ip.parse().unwrap()));
+        }
     }
 }

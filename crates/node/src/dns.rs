@@ -460,7 +460,7 @@ fn hosts(slices: &[&EndpointSlice]) -> BTreeMap<SmolStr, Host> {
             .filter_map(|p| named_port(p.name.as_deref(), p.protocol.as_deref(), p.port))
             .collect();
         for endpoint in slice.endpoints.iter().flatten().filter(|e| conditions(e).0) {
-            for ip in endpoint.addresses.iter().filter_map(|a| a.parse().ok()) {
+            for ip in endpoint.addresses.iter().filter_map(|a| kinds::endpoint_address(a)) {
                 let host = hosts.entry(host_name(endpoint, ip)).or_default();
                 host.addresses.insert(ip);
                 host.ports.extend(ports.iter().cloned());

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::Arc,
 };
 
@@ -152,7 +152,7 @@ fn usable(slices: &[&EndpointSlice], port: &str) -> Vec<SocketAddr> {
         let Some(number) = ports.find_map(|p| u16::try_from(p.port?).ok()) else { continue };
         for endpoint in slice.endpoints.iter().flatten() {
             let (is_ready, is_draining) = conditions(endpoint);
-            let addresses = endpoint.addresses.iter().filter_map(|a| a.parse::<IpAddr>().ok());
+            let addresses = endpoint.addresses.iter().filter_map(|a| kinds::endpoint_address(a));
             let sockets = addresses.map(|ip| SocketAddr::new(ip, number));
             match (is_ready, is_draining) {
                 (true, _) => ready.extend(sockets),

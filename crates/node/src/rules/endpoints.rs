@@ -176,7 +176,7 @@ fn see(
     let zones = hints.iter().flat_map(|h| h.for_zones.iter().flatten()).map(|z| z.name.as_str());
     let (for_node, for_zone) = (Hint::of(nodes, Some(node.as_str())), Hint::of(zones, zone));
     let family = facts.family();
-    let addresses = endpoint.addresses.iter().filter_map(|a| a.parse::<IpAddr>().ok());
+    let addresses = endpoint.addresses.iter().filter_map(|a| kinds::endpoint_address(a));
     addresses.filter(move |ip| Family::of(*ip) == family).map(move |ip| EndpointState {
         at: SocketAddr::new(ip, port),
         local,
