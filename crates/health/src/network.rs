@@ -21,7 +21,8 @@ const NO_ENDPOINTS: &str = "NoEndpoints";
 /// A Service is healthy by its own status unless it waits for an address.
 pub(crate) fn of_service(service: &Service) -> Health {
     let mut conditions = service.status.iter().flat_map(|s| s.conditions.iter().flatten());
-    match conditions.find(|c| c.type_ == "LoadBalancerReady" && c.status == "False") {
+    let of_addresses = ["LoadBalancerReady", "ExternalIPsAccepted"];
+    match conditions.find(|c| of_addresses.contains(&c.type_.as_str()) && c.status == "False") {
         Some(waits) => Health::fault(&waits.reason, &waits.message),
         None => Health::healthy("Stored"),
     }

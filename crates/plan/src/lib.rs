@@ -209,6 +209,7 @@ pub const CONTROLLERS: &[Controller] = &[
     network::ingress::CONTROLLER,
     network::gateway::CONTROLLER,
     network::load_balancer::CONTROLLER,
+    network::external_ips::CONTROLLER,
     cluster::quota::CONTROLLER,
     workloads::disruption::CONTROLLER,
     cluster::signing::CONTROLLER,

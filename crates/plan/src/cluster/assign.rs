@@ -28,6 +28,7 @@ use state::{Change, View};
 
 use self::objects::{is_on, is_shared, own_objects, shared_object, shared_objects};
 pub use self::objects::{objects_for, used_by};
+use crate::network::external_ips;
 
 /// Most bytes of objects in one frame; a larger set is sent in parts. This is a quarter of the
 /// limit of a frame.
@@ -115,6 +116,7 @@ impl SentState {
         if !whole && upserts.is_empty() && deletes.is_empty() {
             return Vec::new();
         }
+        external_ips::for_agents(view, &mut upserts);
         parts(view.revision(), whole, upserts, deletes)
     }
 

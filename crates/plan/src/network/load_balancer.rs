@@ -21,7 +21,12 @@ use kinds::ip_family;
 use model::{Key, Object, Problem, Timestamp, fnv1a};
 use state::{Change, DesiredObject, View};
 
-use super::{endpoint_slice, pool::Pool, slices::SERVICE_LABEL};
+use super::{
+    endpoint_slice,
+    pool::Pool,
+    reserved::{self, SSH},
+    slices::SERVICE_LABEL,
+};
 use crate::{Controller, Inputs, Plan, batch::Batch, condition};
 
 const NAME: &str = "service-controller";
@@ -29,8 +34,6 @@ const NAME: &str = "service-controller";
 const READY: &str = "LoadBalancerReady";
 /// Kubernetes' label for nodes that accept no traffic from outside.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-/// The port of SSH: if a Service took it, people could no longer log in to the nodes.
-const SSH: i32 = 22;
 
 /// Assigns the addresses of every Service of type LoadBalancer.
 pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
@@ -44,7 +47,12 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let versions = || [&change.old, &change.new].into_iter().flatten();
     if change.key.is::<Service>() {
-        let ours = versions().any(|object| object.view::<Service>().is_some_and(concerns));
+        let has_node_port = |service: &Service| {
+            let mut ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+            ports.any(|port| port.node_port.is_some())
+        };
+        let mut services = versions().filter_map(Object::view::<Service>);
+        let ours = services.any(|service| concerns(service) || has_node_port(service));
         return if ours { all(view) } else { BTreeSet::new() };
     }
     if change.key.is::<Node>() {
@@ -227,11 +235,19 @@ fn assigned_addresses(
     let ours = view.list::<Service>(None).filter(|(o, s)| is_ours(s) && !o.is_terminating());
     let mut ours: Vec<(&Object, &Service)> = ours.collect();
     let age = |object: &Object| object.meta().creation_timestamp.as_ref().map(Timestamp::from);
-    ours.sort_by_cached_key(|(o, s)| (addresses(s).is_empty(), age(o), o.key().clone()));
+    // A Service that asks for another address comes after the one that has this address.
+    let moves = |service: &Service| {
+        let wanted = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_ref());
+        let wanted = wanted.and_then(|text| text.parse().ok());
+        let own = addresses(service);
+        !inputs.pool.is_empty() && !own.is_empty() && wanted.is_some_and(|ip| !own.contains(&ip))
+    };
+    ours.sort_by_cached_key(|(o, s)| (addresses(s).is_empty(), moves(s), age(o), o.key().clone()));
     let give = |(object, service): (&Object, &Service)| {
         let (key, spec) = (object.key(), service.spec.clone().unwrap_or_default());
         let found = if inputs.pool.is_empty() {
             let of_nodes = of_nodes(view, key, service, &sites);
+            let of_nodes = of_nodes.and_then(|all| check_reserved(view, key, &spec).map(|()| all));
             of_nodes.and_then(|all| books.take(key, &spec, None).map(|()| all))
         } else {
             books.take_from_pool(key, service, &spec, inputs.pool).map(|ip| [ip].into())
@@ -239,6 +255,16 @@ fn assigned_addresses(
         (key.clone(), found)
     };
     ours.into_iter().map(give).collect()
+}
+
+fn check_reserved(view: &View, key: &Key, spec: &ServiceSpec) -> Result<(), Refusal> {
+    for (port, protocol) in ports(spec) {
+        if let Some(holder) = reserved::holder(view, &key.namespace, port) {
+            let message = format!("port {port}/{protocol} of the nodes belongs to {holder}");
+            return Err(Refusal { reason: "PortTaken", message });
+        }
+    }
+    Ok(())
 }
 
 /// The addresses of the ready nodes in the families of the Service; for a Service with

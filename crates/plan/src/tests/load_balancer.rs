@@ -52,7 +52,7 @@ fn status(world: &mut World, name: &str, change: impl FnOnce(&mut Value)) {
     }]);
 }
 
-fn world() -> World {
+pub(super) fn world() -> World {
     let mut world = World::new();
     node(&mut world, "n1", "192.0.2.1");
     node(&mut world, "n2", "192.0.2.2");
@@ -216,4 +216,25 @@ fn a_plan_tells_who_would_get_no_address() {
     world.agenda = Agenda::default();
     world.settle();
     assert_eq!(clashes(&world, &[]), "");
+}
+
+#[test]
+fn an_older_service_cannot_ask_for_the_address_of_another() {
+    let mut world = world();
+    world.pool = Pool::parse(&["192.0.2.10-192.0.2.12".to_owned()]).unwrap();
+    world.agenda = Agenda::default();
+    world.put(service("old", 80, json!({ "loadBalancerIP": "192.0.2.10" })));
+    world.settle();
+    world.wait(1);
+    world.put(service("young", 80, json!({ "loadBalancerIP": "192.0.2.11" })));
+    world.settle();
+    world.edit::<Service>("old", |old| old["spec"]["loadBalancerIP"] = "192.0.2.11".into());
+    world.settle();
+    check(
+        &world,
+        expect![[r#"
+            old PortTaken: port 80/TCP of 192.0.2.11 belongs to Service default/young
+            young 192.0.2.11
+        "#]],
+    );
 }

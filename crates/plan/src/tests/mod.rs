@@ -18,6 +18,7 @@ mod disruption;
 mod drift;
 mod endpoint_slice;
 mod endpoints;
+mod external_ips;
 mod failure;
 mod forecast;
 mod forecast_storage;
