@@ -56,6 +56,7 @@ mod job_selector;
 pub mod json_patch;
 mod lease;
 mod limit_range;
+mod load_balancer;
 mod manifest;
 mod meta;
 mod mount;
@@ -149,6 +150,7 @@ pub use ingress_settings::{
 };
 pub use ingress_tls::{TlsFault, TlsSecret, acme_answers, tls_hosts, tls_secret, validity};
 pub use job_selector::with_own_selector;
+pub use load_balancer::{needs_too_many_rules, requested_addresses, source_ranges};
 pub use manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values};
 pub use mutation_rules::{Merge, MutationRules};
 pub use node::{REACH_CONDITION, REACHES_DIRECTLY};

@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 use serde_json::Value;
 
-use super::{Kind, endpoints::unusable, field::Check, meta, names};
+use super::{Kind, endpoints::unusable, field::Check, load_balancer, meta, names};
 
 /// The node ports of Kubernetes' default range.
 pub(super) const NODE_PORTS: RangeInclusive<i32> = 30000..=32767;
@@ -104,6 +104,7 @@ impl Kind for Service {
         validate_affinity(spec, check);
         validate_addresses(spec, check);
         validate_traffic(spec, check);
+        load_balancer::validate(self, check);
     }
 
     fn prepare_create(&mut self) {

@@ -79,13 +79,16 @@ impl Outside {
     /// The external addresses of a Service. Source ranges only apply to the addresses from a load
     /// balancer. A Service that has ranges of the other family alone takes no callers of this one.
     fn of(service: &Service, spec: &ServiceSpec, family: Family) -> Vec<Self> {
+        if kinds::needs_too_many_rules(service) {
+            return vec![];
+        }
         let is_ours = |ip: &IpAddr| Family::of(*ip) == family;
         let own = spec.external_ips.iter().flatten().filter_map(|ip| ip.parse().ok());
         let own: BTreeSet<IpAddr> = own.filter(is_ours).collect();
-        let ranges = spec.load_balancer_source_ranges.as_deref().unwrap_or_default();
-        let allowed = ranges.iter().filter_map(|text| range(text));
-        let allowed = allowed.filter(|range| is_ours(&range.base()));
-        let from = (!ranges.is_empty()).then(|| allowed.collect::<Vec<_>>());
+        let from = kinds::source_ranges(service).map(|ranges| {
+            let allowed = ranges.into_iter().filter_map(range);
+            allowed.filter(|range| is_ours(&range.base())).collect::<Vec<_>>()
+        });
         let balanced = balancer_ips(service).filter(is_ours).filter(|ip| !own.contains(ip));
         let balanced = balanced.map(|address| Self { address, from: from.clone() });
         own.iter().map(|address| Self { address: *address, from: None }).chain(balanced).collect()

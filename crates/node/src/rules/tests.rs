@@ -249,6 +249,30 @@ fn balanced(policy: &str) -> Service {
 }
 
 #[test]
+fn the_annotation_for_source_ranges_acts_like_the_field() {
+    let slices = [slice("lb", "", 8080, &["10.244.1.5@n1"])];
+    let program = |service: &Service| build(&facts(), [service], &slices);
+    let with_field = balanced("Cluster");
+    let mut annotated = with_field.clone();
+    annotated.spec.as_mut().unwrap().load_balancer_source_ranges = None;
+    assert_ne!(program(&annotated), program(&with_field));
+    let name = "service.beta.kubernetes.io/load-balancer-source-ranges".to_owned();
+    annotated.metadata.annotations = Some([(name, "192.0.2.0/24, typo".to_owned())].into());
+    assert_eq!(program(&annotated), program(&with_field));
+}
+
+#[test]
+fn a_service_with_too_many_addresses_and_ports_gets_no_outside_rules() {
+    let ports: Vec<_> =
+        (1..=200).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
+    let ips: Vec<_> = (0..1000).map(|i| format!("198.18.{}.{}", i / 250, i % 250)).collect();
+    let small = service("a", json!({"clusterIP": "10.96.0.60", "ports": ports}));
+    let large =
+        service("a", json!({"clusterIP": "10.96.0.60", "ports": ports, "externalIPs": ips}));
+    assert_eq!(build(&facts(), [&large], []), build(&facts(), [&small], []));
+}
+
+#[test]
 fn addresses_outside_the_cluster() {
     let here = slice("lb", "", 8080, &["10.244.1.5@n1"]);
     check(

@@ -17,7 +17,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::Condition,
 };
-use kinds::ip_family;
+use kinds::{ip_family, requested_addresses};
 use model::{Key, Object, Problem, Timestamp, fnv1a};
 use state::{Change, DesiredObject, View};
 
@@ -32,6 +32,8 @@ use crate::{Controller, Inputs, Plan, batch::Batch, condition};
 const NAME: &str = "service-controller";
 /// The condition with the reason why a Service has no address.
 const READY: &str = "LoadBalancerReady";
+/// The condition of a Service that has another address than the one that it asks for.
+const REQUESTED: &str = "LoadBalancerIPAssigned";
 /// Kubernetes' label for nodes that accept no traffic from outside.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
@@ -199,6 +201,8 @@ impl Books {
         pool: &Pool,
     ) -> Result<IpAddr, Refusal> {
         let wanted = spec.load_balancer_ip.as_deref().filter(|ip| !ip.is_empty());
+        // An annotation may be meant for another cluster, so one outside the pool is no refusal.
+        let wanted = wanted.or_else(|| requested_of_pool(service, pool));
         let address = match wanted {
             Some(text) => {
                 let known = text.parse().ok().filter(|ip| pool.contains(*ip));
@@ -237,10 +241,9 @@ fn assigned_addresses(
     let age = |object: &Object| object.meta().creation_timestamp.as_ref().map(Timestamp::from);
     // A Service that asks for another address comes after the one that has this address.
     let moves = |service: &Service| {
-        let wanted = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_ref());
-        let wanted = wanted.and_then(|text| text.parse().ok());
+        let wanted = requested_of_pool(service, inputs.pool).and_then(|text| text.parse().ok());
         let own = addresses(service);
-        !inputs.pool.is_empty() && !own.is_empty() && wanted.is_some_and(|ip| !own.contains(&ip))
+        !own.is_empty() && wanted.is_some_and(|ip| !own.contains(&ip))
     };
     ours.sort_by_cached_key(|(o, s)| (addresses(s).is_empty(), moves(s), age(o), o.key().clone()));
     let give = |(object, service): (&Object, &Service)| {
@@ -255,6 +258,23 @@ fn assigned_addresses(
         (key.clone(), found)
     };
     ours.into_iter().map(give).collect()
+}
+
+/// The first address that a Service asks for and that the pool has.
+fn requested_of_pool<'a>(service: &'a Service, pool: &Pool) -> Option<&'a str> {
+    let mut all = requested_addresses(service).into_iter();
+    all.find(|text| text.parse().is_ok_and(|ip| pool.contains(ip)))
+}
+
+/// The reason why a Service has none of the addresses that it asks for.
+fn unmet_request(service: &Service, assigned: &BTreeSet<IpAddr>) -> Option<Refusal> {
+    let requested = requested_addresses(service);
+    let is_met = requested.iter().any(|text| text.parse().is_ok_and(|ip| assigned.contains(&ip)));
+    let first = requested.first().filter(|_| !is_met)?;
+    let message = format!(
+        "{first:.64} is not in loadBalancer.pool of the servers, so the Service has another address"
+    );
+    Some(Refusal { reason: "AddressNotInPool", message })
 }
 
 fn check_reserved(view: &View, key: &Key, spec: &ServiceSpec) -> Result<(), Refusal> {
@@ -314,10 +334,11 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
     let mut status = service.status.clone().unwrap_or_default();
     let conditions = status.conditions.take().unwrap_or_default();
-    let (earlier, mut conditions): (Vec<_>, Vec<_>) =
-        conditions.into_iter().partition(|condition| condition.type_ == READY);
+    let (earlier, mut conditions): (Vec<_>, Vec<_>) = conditions
+        .into_iter()
+        .partition(|condition| [READY, REQUESTED].contains(&&*condition.type_));
     if is_ours(service) {
-        match assigned_addresses(view, inputs).remove(key) {
+        let refusal = match assigned_addresses(view, inputs).remove(key) {
             Some(Ok(all)) => {
                 if addresses(service).is_empty() {
                     let message = "Ensured load balancer".to_owned();
@@ -325,23 +346,27 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
                 }
                 let ingress = all.iter().map(ingress).collect();
                 status.load_balancer.get_or_insert_default().ingress = Some(ingress);
+                unmet_request(service, &all).map(|refusal| (REQUESTED, refusal))
             }
-            Some(Err(Refusal { reason, message })) => {
-                if earlier.iter().all(|before| before.message != message) {
-                    batch.warning(object, NAME, reason, message.clone());
-                }
+            Some(Err(refusal)) => {
                 status.load_balancer.get_or_insert_default().ingress = None;
-                let new = Condition {
-                    type_: READY.to_owned(),
-                    status: "False".to_owned(),
-                    reason: reason.to_owned(),
-                    message,
-                    observed_generation: None,
-                    last_transition_time: inputs.now.to_time(),
-                };
-                conditions.push(condition::since(&earlier, new));
+                Some((READY, refusal))
             }
-            None => {}
+            None => None,
+        };
+        if let Some((type_, Refusal { reason, message })) = refusal {
+            if earlier.iter().all(|before| before.message != message) {
+                batch.warning(object, NAME, reason, message.clone());
+            }
+            let new = Condition {
+                type_: type_.to_owned(),
+                status: "False".to_owned(),
+                reason: reason.to_owned(),
+                message,
+                observed_generation: None,
+                last_transition_time: inputs.now.to_time(),
+            };
+            conditions.push(condition::since(&earlier, new));
         }
         keep_health_port(view, object, service, &mut batch);
     } else if !is_balanced(service) {

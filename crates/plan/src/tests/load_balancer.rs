@@ -238,3 +238,24 @@ fn an_older_service_cannot_ask_for_the_address_of_another() {
         "#]],
     );
 }
+
+#[test]
+fn an_annotation_chooses_an_address_of_the_pool() {
+    let mut world = world();
+    world.pool = Pool::parse(&["192.0.2.10-192.0.2.11".to_owned()]).unwrap();
+    world.agenda = Agenda::default();
+    for (name, ips) in [("inside", "fd00::1,192.0.2.11"), ("outside", "198.51.100.1")] {
+        let mut service = service(name, 80, json!({}));
+        service["metadata"]["annotations"] = json!({ "metallb.io/loadBalancerIPs": ips });
+        world.put(service);
+        world.settle();
+    }
+    check(
+        &world,
+        expect![[r#"
+            inside 192.0.2.11
+            outside 192.0.2.10AddressNotInPool: 198.51.100.1 is not in loadBalancer.pool of the servers, so the Service has another address
+        "#]],
+    );
+    assert_eq!(world.full_pass(), Vec::<String>::new());
+}
