@@ -6,6 +6,7 @@
 
 mod bodies;
 mod holdings;
+mod logins;
 mod nfs;
 mod sweep;
 mod terminals;
@@ -722,19 +723,26 @@ impl Runtime for Machine {
 
     async fn pull(&self, image: &str, logins: &[Login]) -> Result<(), Error> {
         let before = self.image_id(image).await?;
+        let own = self::logins::for_image(&self::logins::config_path(), image).await;
         // When all logins are refused, the event shows the last refusal, not that of an anonymous
         // pull.
-        let mut result = match logins.is_empty() {
-            true => self.pull_as(image, None).await,
-            false => Ok(()),
-        };
-        for login in logins {
-            result = self.pull_as(image, Some(bodies::credentials(login))).await;
-            if result.is_ok() {
+        let mut result = None;
+        for login in logins.iter().chain(&own.logins) {
+            result = Some(self.pull_as(image, Some(bodies::credentials(login, image))).await);
+            if matches!(result, Some(Ok(()))) {
                 break;
             }
         }
-        result?;
+        // An expired login of the node must not keep public images away.
+        if logins.is_empty() && !matches!(result, Some(Ok(()))) {
+            let anonymous = self.pull_as(image, None).await;
+            result = result.filter(|_| anonymous.is_err()).or(Some(anonymous));
+        }
+        result.transpose().map_err(|error| match (error, own.fault) {
+            (Error::Refused(text), Some(fault)) => Error::Refused(format!("{text} ({fault})")),
+            (Error::NotFound(text), Some(fault)) => Error::NotFound(format!("{text} ({fault})")),
+            (error, _) => error,
+        })?;
         self.note_pull(image, before).await;
         Ok(())
     }
@@ -1062,5 +1070,18 @@ mod tests {
         assert_eq!((exit.started, exit.finished), (created, created));
         let ran = "2026-01-02T03:04:06Z";
         assert_eq!(seen(S::RUNNING, 0, "", ran), State::Running(Timestamp(1_767_323_046_000)));
+    }
+
+    #[test]
+    fn a_login_for_a_pattern_is_sent_with_the_host_of_the_image() {
+        let login = |user: &str| Login {
+            registry: "*.example.com".into(),
+            user: user.into(),
+            password: "pw".into(),
+        };
+        let sent = bodies::credentials(&login("ada"), "reg.example.com/web:1");
+        assert_eq!(sent.serveraddress.as_deref(), Some("reg.example.com"));
+        let token = bodies::credentials(&login("<token>"), "reg.example.com/web:1");
+        assert_eq!((token.identitytoken.as_deref(), token.password), (Some("pw"), None));
     }
 }

@@ -13,6 +13,9 @@ const DEFAULT: &str = "index.docker.io";
 /// Other common names of the default registry.
 const DEFAULT_ALIASES: [&str; 2] = ["docker.io", "registry-1.docker.io"];
 
+/// The user of a login whose password is an identity token, as credential helpers name it.
+pub const TOKEN_USER: &str = "<token>";
+
 /// The longest host name with a port.
 const HOST_BYTES_MAX: usize = 253 + ":65535".len();
 
@@ -45,12 +48,70 @@ pub fn logins(secret: &Secret) -> Vec<Login> {
         Some(config) => config["auths"].clone(),
         None => entry(".dockercfg").unwrap_or_default(),
     };
+    of_auths(&auths)
+}
+
+fn of_auths(auths: &Value) -> Vec<Login> {
     let auths = auths.as_object().into_iter().flatten();
     auths.filter_map(|(registry, auth)| login(registry, auth)).collect()
 }
 
+/// A `config.json` of Docker's client, which `docker login` writes.
+pub struct ClientConfig(Value);
+
+/// A call of a credential helper (github.com/docker/docker-credential-helpers).
+#[derive(Debug, PartialEq, Eq)]
+pub struct HelperCall {
+    /// The program, which gets the argument `get`.
+    pub program: String,
+    /// The registry as `docker login` names it: the input of the program.
+    pub server: String,
+}
+
+impl ClientConfig {
+    /// Reads the file's content.
+    pub fn parse(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        serde_json::from_slice(bytes).map(Self)
+    }
+
+    /// The logins in the file itself that are valid for an image.
+    pub fn logins(&self, image: &str) -> Vec<Login> {
+        for_image(&of_auths(&self.0["auths"]), image)
+    }
+
+    /// The helper for an image: that of its registry (`credHelpers`), or else the general one
+    /// (`credsStore`).
+    pub fn helper(&self, image: &str) -> Option<HelperCall> {
+        let host = host_of(image);
+        let mut helpers = self.0["credHelpers"].as_object().into_iter().flatten();
+        let own = helpers.find(|(registry, _)| bare(registry) == host).map(|(_, name)| name);
+        let name = own.unwrap_or(&self.0["credsStore"]).as_str().filter(|name| !name.is_empty())?;
+        let server = if host == DEFAULT { format!("https://{DEFAULT}/v1/") } else { host.into() };
+        Some(HelperCall { program: format!("docker-credential-{name}"), server })
+    }
+}
+
+impl HelperCall {
+    /// The login in the output of the helper.
+    pub fn login(&self, output: &str) -> Option<Login> {
+        let answer: Value = serde_json::from_str(output).ok()?;
+        let password = answer["Secret"].as_str().filter(|secret| !secret.is_empty())?.to_owned();
+        let user = answer["Username"].as_str()?.to_owned();
+        Some(Login { registry: bare(&self.server), user, password })
+    }
+}
+
+/// The registry of an image.
+pub fn host_of(image: &str) -> &str {
+    split(image).0
+}
+
 fn login(registry: &str, auth: &Value) -> Option<Login> {
     let text = |field: &str| auth[field].as_str().filter(|text| !text.is_empty());
+    if let Some(token) = text("identitytoken") {
+        let (user, password) = (TOKEN_USER.to_owned(), token.to_owned());
+        return Some(Login { registry: bare(registry), user, password });
+    }
     let (user, password) = match text("auth") {
         Some(both) => {
             let both = String::from_utf8(BASE64_STANDARD.decode(both.trim()).ok()?).ok()?;
@@ -200,5 +261,21 @@ mod tests {
         assert!(matches(&"*a".repeat(30), &label));
         assert!(!matches(&format!("{}b*", "*a".repeat(30)), &label));
         assert!(matches("a*b*c", "abc") && !matches("ab*bc", "abc"));
+    }
+
+    #[test]
+    fn the_client_configuration_names_logins_and_helpers() {
+        let config = json!({"credsStore": "pass", "credHelpers": {"ecr.example.com": "ecr-login"},
+            "auths": {"acr.example.com": {"auth": "eDo=", "identitytoken": "t"}}});
+        let config = ClientConfig::parse(config.to_string().as_bytes()).unwrap();
+        let call = |image| config.helper(image).map(|c| format!("{} {}", c.program, c.server));
+        assert_eq!(
+            call("ecr.example.com/a").unwrap(),
+            "docker-credential-ecr-login ecr.example.com"
+        );
+        assert_eq!(call("web:1").unwrap(), "docker-credential-pass https://index.docker.io/v1/");
+        assert_eq!(config.logins("acr.example.com/a")[0].user, TOKEN_USER);
+        assert_eq!(config.logins("web:1"), []);
+        assert_eq!(ClientConfig::parse(b"{}").unwrap().helper("web:1"), None);
     }
 }

@@ -15,7 +15,7 @@ use node::{
     Assignment, ContainerSpec,
     assignment::{Device, Mount, VolumeImage},
     machine::{Error, Make},
-    registry::Login,
+    registry::{Login, TOKEN_USER, host_of},
     resources::{self, Limits},
     sandbox::{NetworkMode, Users},
     seen::labels,
@@ -404,13 +404,13 @@ pub(super) fn limits_of(host: &HostConfig) -> Limits {
     }
 }
 
-/// The login in Docker's form.
-pub(super) fn credentials(login: &Login) -> DockerCredentials {
-    let host = login.registry.split('/').next().unwrap_or_default();
-    DockerCredentials {
-        username: Some(login.user.clone()),
-        password: Some(login.password.clone()),
-        serveraddress: Some(host.to_owned()),
-        ..DockerCredentials::default()
+/// The login for an image in Docker's form. The containerd image store uses it only when it names
+/// the host of the image, and not a pattern.
+pub(super) fn credentials(login: &Login, image: &str) -> DockerCredentials {
+    let (serveraddress, secret) = (Some(host_of(image).to_owned()), Some(login.password.clone()));
+    let bare = DockerCredentials { serveraddress, ..DockerCredentials::default() };
+    if login.user == TOKEN_USER {
+        return DockerCredentials { identitytoken: secret, ..bare };
     }
+    DockerCredentials { username: Some(login.user.clone()), password: secret, ..bare }
 }
