@@ -120,7 +120,12 @@ async fn engine(socket: &Path) -> Result<Engine, String> {
     let info =
         info.map_err(|_| format!("{socket} is silent"))?.map_err(|e| format!("{socket}: {e}"))?;
     let has_selinux = info.security_options.iter().flatten().any(|o| o.contains("name=selinux"));
+    let version = timeout(DEADLINE, docker.version()).await;
+    let version = version
+        .map_err(|_| format!("{socket} is silent"))?
+        .map_err(|e| format!("{socket}: {e}"))?;
     Ok(Engine {
+        is_podman: version.components.iter().flatten().any(|part| part.name.contains("Podman")),
         version: info.server_version.unwrap_or_default(),
         limits_memory: info.memory_limit != Some(false),
         root: info.docker_root_dir.unwrap_or_default(),

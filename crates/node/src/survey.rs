@@ -42,6 +42,8 @@ pub struct Engine {
     pub root: String,
     /// Whether it confines containers by SELinux.
     pub has_selinux: bool,
+    /// Whether Podman answers in the place of Docker.
+    pub is_podman: bool,
 }
 
 /// How much a finding matters.
@@ -125,6 +127,10 @@ pub fn findings(machine: &Machine) -> Vec<Finding> {
 fn about_engine(engine: &Engine, folder: &str) -> Vec<Finding> {
     let mut all = vec![];
     let Engine { version, root, .. } = engine;
+    if engine.is_podman {
+        let says = format!("the engine is Podman {version}, which is not supported");
+        return vec![problem(says, "apt-get install docker.io")];
+    }
     let mut numbers = version.split('.').map_while(|part| part.parse::<u32>().ok());
     if numbers.next().zip(numbers.next()).is_some_and(|found| found < ENGINE_MIN) {
         let (major, minor) = ENGINE_MIN;
@@ -168,6 +174,7 @@ mod tests {
                 limits_memory: true,
                 root: "/var/lib/docker".into(),
                 has_selinux: false,
+                is_podman: false,
             }),
             folder: "/var/lib/mainstay/agent".into(),
             missing: vec![],
@@ -198,6 +205,7 @@ mod tests {
                 limits_memory: false,
                 root: "/var/snap/docker/common/var-lib-docker".into(),
                 has_selinux: true,
+                is_podman: false,
             }),
             missing: vec![("conntrack", "conntrack")],
             lacks_nf_tables: Some("nft failed (exit status: 1): Protocol not supported".into()),
@@ -238,5 +246,15 @@ mod tests {
               apt-get install docker.io, or `systemctl start docker`
         "#]]
         .assert_eq(&text(&none));
+    }
+
+    #[test]
+    fn podman_is_not_taken_for_an_old_docker() {
+        let podman = Engine { version: "4.3.1".into(), is_podman: true, ..Engine::default() };
+        expect![[r#"
+            Problem: the engine is Podman 4.3.1, which is not supported
+              apt-get install docker.io
+        "#]]
+        .assert_eq(&text(&Machine { engine: Ok(podman), ..good() }));
     }
 }

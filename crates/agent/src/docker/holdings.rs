@@ -11,16 +11,37 @@ use node::machine::Error;
 use super::{CALL, LOOK, Machine};
 use crate::{image, upkeep::PulledImages};
 
+/// The configuration of the system's containerd; most machines have none, or one without `root`.
+const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
+
+/// The folder of the system's containerd, when it stores the engine's images (the default of Docker
+/// 29). A containerd that Docker starts itself has its data in Docker's folder.
+fn containerd_root(info: &bollard::models::SystemInfo, config: &str) -> Option<PathBuf> {
+    let mut status = info.driver_status.iter().flatten().flatten();
+    status.find(|word| word.starts_with("io.containerd.snapshotter"))?;
+    let socket = info.containerd.as_ref().and_then(|containerd| containerd.address.as_deref());
+    if socket.is_some_and(|socket| socket.contains("/docker/containerd/")) {
+        return None;
+    }
+    let top_level = config.lines().take_while(|line| !line.trim_start().starts_with('['));
+    let mut settings = top_level.filter_map(|line| line.split_once('='));
+    let root = settings.find(|(name, _)| name.trim() == "root");
+    let root = root.and_then(|(_, value)| value.split(['"', '\'']).nth(1));
+    Some(root.unwrap_or("/var/lib/containerd").into())
+}
+
 impl Machine {
     /// The images that this agent pulled.
     pub fn pulled(&self) -> &PulledImages {
         &self.pulled
     }
 
-    /// The engine's folder; `None` when the engine does not answer.
+    /// The folder with images and writable layers; `None` when the engine does not answer.
     pub async fn root(&self) -> Option<PathBuf> {
         let info = self.calls.within(LOOK, self.docker.info()).await.ok()?;
-        info.docker_root_dir.map(PathBuf::from)
+        let config = std::fs::read_to_string(CONTAINERD_CONFIG).unwrap_or_default();
+        let of_containerd = containerd_root(&info, &config).filter(|root| root.is_dir());
+        of_containerd.or(info.docker_root_dir.map(PathBuf::from))
     }
 
     /// The names of all images of the engine except the sandbox images, with the times of their
@@ -118,4 +139,26 @@ impl Machine {
 fn log_bytes(path: &str) -> u64 {
     let files = std::iter::once(path.to_owned()).chain((1..5).map(|n| format!("{path}.{n}")));
     files.filter_map(|file| std::fs::metadata(file).ok()).map(|found| found.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_containerd_image_store_is_in_the_folder_of_containerd() {
+        let root = |driver: &str, socket: &str, config: &str| {
+            let info = json!({"DriverStatus": [["driver-type", driver]],
+                "Containerd": {"Address": socket}});
+            containerd_root(&serde_json::from_value(info).unwrap(), config)
+        };
+        let (store, system) = ("io.containerd.snapshotter.v1", "/run/containerd/containerd.sock");
+        let commented = "#root = \"/a\"\n[plugin]\nroot = \"/b\"";
+        assert_eq!(root(store, system, commented), Some("/var/lib/containerd".into()));
+        assert_eq!(root(store, system, "version = 3\nroot = '/data'"), Some("/data".into()));
+        assert_eq!(root(store, "/var/run/docker/containerd/containerd.sock", ""), None);
+        assert_eq!(root("extfs", system, ""), None);
+    }
 }
