@@ -9,6 +9,14 @@ use super::{Kind, Reason, endpoints::unusable, field::Check, names};
 /// Most endpoints of one slice, and most addresses of one endpoint, as in Kubernetes.
 const ENDPOINTS_MAX: usize = 1000;
 const ADDRESSES_MAX: usize = 100;
+/// Most addresses times ports of one slice; each pair needs memory on every node.
+const PAIRS_MAX: usize = 250_000;
+
+/// Whether a slice would exhaust the memory of an agent. Nodes ignore such a slice.
+pub fn is_oversized_slice(slice: &EndpointSlice) -> bool {
+    let addresses: usize = slice.endpoints.iter().flatten().map(|e| e.addresses.len()).sum();
+    addresses.saturating_mul(slice.ports.as_ref().map_or(0, Vec::len)) > PAIRS_MAX
+}
 
 impl Kind for EndpointSlice {
     fn default_fields(&mut self) {
@@ -25,6 +33,12 @@ impl Kind for EndpointSlice {
         match self.address_type.as_str() {
             "" => check.required("addressType", ""),
             known => check.one_of("addressType", known, &["FQDN", "IPv4", "IPv6"]),
+        }
+        if is_oversized_slice(self) {
+            let text = format!(
+                "addresses times ports are more than {PAIRS_MAX}, so nodes ignore the slice: split it"
+            );
+            check.warn("ports", text);
         }
         let endpoints = self.endpoints.as_deref().unwrap_or_default();
         if endpoints.len() > ENDPOINTS_MAX {

@@ -130,6 +130,7 @@ pub use cron_job::is_run_of;
 pub use custom::{CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup};
 pub use definitions::{Definitions, each_subschema};
 pub use deployment_hash::template_hash;
+pub use endpoint_slice::is_oversized_slice;
 pub use endpoints::endpoint_address;
 pub use field::{FieldError, Reason};
 pub use inert::{inert_fields, mounted_volumes};

@@ -111,9 +111,13 @@ pub(crate) fn conditions(endpoint: &Endpoint) -> (bool, bool) {
     (ready, serving && terminating)
 }
 
-/// The Service that a slice belongs to; `None` for slices without the label.
+/// The Service that a slice belongs to; `None` for slices without the label, and for those that
+/// are too large.
 pub(crate) fn service_of(slice: &EndpointSlice) -> Option<(&str, &str)> {
     let name = slice.metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
+    if kinds::is_oversized_slice(slice) {
+        return None;
+    }
     Some((slice.metadata.namespace.as_deref()?, name))
 }
 

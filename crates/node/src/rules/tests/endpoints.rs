@@ -54,3 +54,11 @@ fn the_zone_of_a_node_is_its_label() {
     assert_eq!(zone(&nodes, &NodeName::new("n1")).as_deref(), Some("a"));
     assert_eq!(zone(&nodes, &NodeName::new("n2")), None);
 }
+
+#[test]
+fn a_slice_with_too_many_addresses_and_ports_is_ignored() {
+    let mut slice = slice("web", "http", 80, &["10.244.0.1@n1"; 1000]);
+    assert_eq!(endpoints::by_service([&slice], &facts()).len(), 1);
+    slice.ports = slice.ports.map(|ports| vec![ports[0].clone(); 1000]);
+    assert_eq!(endpoints::by_service([&slice], &facts()).len(), 0);
+}
