@@ -126,6 +126,8 @@ pub struct Zone {
     services: OrdMap<SmolStr, OrdMap<SmolStr, Arc<Entry>>>,
     /// The names for the addresses of Services and their endpoints.
     addresses: OrdMap<IpAddr, BTreeSet<SmolStr>>,
+    /// The address at which pods reach this name server.
+    resolver: Option<IpAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,6 +174,13 @@ impl Zone {
             zone.add(service, slices.map_or(&[], Vec::as_slice));
         }
         zone
+    }
+
+    /// The same zone, in which `kube-dns.kube-system` names this name server unless a Service has
+    /// that name. Charts with nginx give the name as their `resolver`.
+    #[must_use]
+    pub fn with_resolver(self, address: IpAddr) -> Self {
+        Self { resolver: Some(address), ..self }
     }
 
     /// Makes the zone of the Services `before` that of the Services `now`. The time follows the
@@ -272,6 +281,12 @@ impl Zone {
     /// Answers a question for a name of the cluster; `inside` is the part before the domain:
     /// `web.shop.svc`.
     fn answer_inside(&self, name: &str, inside: &str, question: Question) -> Answer {
+        if let Some(ip) = self.resolver
+            && inside == "kube-dns.kube-system.svc"
+            && !self.has_service(name)
+        {
+            return Entry::Cluster([ip].into(), BTreeSet::new()).answer(name, question);
+        }
         let labels: Vec<&str> = inside.rsplit('.').collect();
         match labels.as_slice() {
             ["svc" | "pod"] => Answer::NoData,

@@ -248,7 +248,7 @@ impl Loop {
             .map(|family| FamilyRules::new(config.netns.clone(), family, config.loads.clone()));
         let (netns, pods) = (config.netns.clone(), config.network.ipv6);
         let encryption = Encryption::new(netns, config.encryption.clone(), pods);
-        let zone = Arc::new(Zone::new(&config.domain, [], []));
+        let zone = Arc::new(Zone::new(&config.domain, [], []).with_resolver(config.dns.ip()));
         Self {
             config,
             wanted,

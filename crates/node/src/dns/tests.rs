@@ -366,3 +366,16 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn kube_dns_names_the_resolver_unless_a_service_has_the_name() {
+    let name = "kube-dns.kube-system.svc.cluster.local";
+    let is_at = |zone: Zone, ip: &str| {
+        let answer = zone.with_resolver([10, 244, 1, 1].into()).answer(name, Question::A);
+        assert_eq!(answer, records(name, [Data::Address(ip.parse().unwrap())]));
+    };
+    is_at(zone(), "10.244.1.1");
+    let own = json!({"metadata": {"name": "kube-dns", "namespace": "kube-system"},
+        "spec": {"clusterIP": "10.96.0.10"}});
+    is_at(Zone::new("cluster.local", &[serde_json::from_value(own).unwrap()], []), "10.96.0.10");
+}
