@@ -14,7 +14,7 @@ use serde_json::Value as Json;
 
 use super::{
     field::Check,
-    json_patch::lenient,
+    json_patch::Patcher,
     policy_rules::{self, Conditions, Sight, Variables},
 };
 
@@ -145,10 +145,9 @@ fn misfit(is_patch: bool, type_: &Type) -> Option<&'static str> {
 /// An object after the operations of a JSON patch.
 fn patched(mut object: Json, operations: Json) -> Result<Json, String> {
     let patch: Patch = serde_json::from_value(operations).map_err(|e| e.to_string())?;
+    let mut patcher = Patcher::default();
     for operation in patch.0 {
-        if let Some(operation) = lenient(&object, operation) {
-            json_patch::patch(&mut object, &[operation]).map_err(|e| e.to_string())?;
-        }
+        patcher.apply(&mut object, operation).map_err(|e| e.to_string())?;
     }
     Ok(object)
 }

@@ -8,7 +8,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     MatchResources, MutatingWebhook, MutatingWebhookConfiguration, NamedRuleWithOperations,
     ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
 };
-use kinds::{KindInfo, json_patch::lenient, meets_conditions};
+use kinds::{KindInfo, json_patch::Patcher, meets_conditions};
 use model::{GroupKind, Object};
 use serde_json::{Value, json};
 use state::View;
@@ -287,10 +287,9 @@ fn patched(
         return Ok(None);
     }
     let mut value = question["request"]["object"].clone();
+    let mut patcher = Patcher::default();
     for operation in &consent.patch.0 {
-        if let Some(operation) = lenient(&value, operation.clone()) {
-            json_patch::patch(&mut value, &[operation]).map_err(|e| e.to_string())?;
-        }
+        patcher.apply(&mut value, operation.clone()).map_err(|e| e.to_string())?;
     }
     reread(write, value)
 }

@@ -35,8 +35,8 @@ pub use faults::Fault;
 pub use file::{FileObject, FileResult, Unknown, render_file};
 pub use ignore::{IGNORE_FILE, Ignore};
 pub use kustomize::{
-    Files, Layout, MemoryFiles, PathContent, RemoteBase, build_values, render_kustomization,
-    selector_labels,
+    Budget, Cost, Files, Layout, MemoryFiles, PathContent, RemoteBase, build_values,
+    render_kustomization, render_within, selector_labels,
 };
 pub use manifests::{Manifests, Options};
 pub use prune::{
@@ -104,6 +104,10 @@ pub fn render_files(files: &[(&str, &[u8])], all: &mut dyn Files) -> Vec<FileRes
     let plain = wanted().filter(|(path, _)| layout.is_plain(path));
     let mut results: Vec<FileResult> =
         plain.map(|(path, bytes)| render_file(path, bytes)).collect();
-    results.extend(layout.roots().iter().map(|folder| render_kustomization(folder, all)));
+    let mut budget = Budget::default();
+    for folder in layout.roots() {
+        budget = Budget::after(budget.total());
+        results.push(render_within(&folder, all, &mut budget));
+    }
     results
 }

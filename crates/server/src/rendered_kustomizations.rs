@@ -9,7 +9,7 @@ use std::{
 use git::{At, FILE_BYTES_MAX, Limits, Reader};
 use imbl::{OrdMap, OrdSet};
 use model::{CommitId, Key, Problem};
-use render::{Files, Layout, Manifests, PathContent, RemoteBase};
+use render::{Budget, Cost, Files, Layout, Manifests, PathContent, RemoteBase};
 use seal::Keyring;
 use smol_str::SmolStr;
 
@@ -54,6 +54,10 @@ struct Root {
     bases: BTreeMap<RemoteBase, Option<CommitId>>,
     /// The problem of a repository that could not be reached but may be reached later.
     waits: Option<Problem>,
+    /// What the kustomization used of the budget of its commit.
+    cost: Cost,
+    /// Whether the rendering had problems, which may be due to the cost of other kustomizations.
+    has_problems: bool,
 }
 
 impl RenderedKustomizations {
@@ -174,16 +178,17 @@ impl RenderedKustomizations {
                 }
             }
         }
-        // A repository that could not be read may be available now.
-        let lacks = |root: &Root| root.bases.values().any(Option::is_none);
+        // A repository that could not be read may be available now, and so may more of the budget.
+        let lacks = |root: &Root| root.has_problems || root.bases.values().any(Option::is_none);
         stale.extend(self.roots.iter().filter(|(_, root)| lacks(root)).map(|(f, _)| f.clone()));
         let Some(bases) = self.bases.clone().filter(|_| !stale.is_empty()) else { return Ok(()) };
-        let stay = self.roots.iter().filter(|(folder, _)| !stale.contains(*folder));
-        let others = stay.flat_map(|(_, root)| root.bases.keys().cloned()).collect();
+        let stay = || self.roots.iter().filter(|(folder, _)| !stale.contains(*folder));
+        let mut spent = stay().map(|(_, root)| root.cost).sum();
+        let others = stay().flat_map(|(_, root)| root.bases.keys().cloned()).collect();
         let mut open = OpenBases::new(&bases, others);
         for folder in stale {
             self.take_out(&folder, manifests, touched);
-            self.render(&folder, (read, &mut open), manifests, touched)?;
+            self.render(&folder, (read, &mut open), &mut spent, manifests, touched)?;
         }
         Ok(())
     }
@@ -204,21 +209,24 @@ impl RenderedKustomizations {
         &mut self,
         folder: &SmolStr,
         (read, open): (&RenderInput<'_>, &mut OpenBases<'_>),
+        spent: &mut Cost,
         manifests: &mut Manifests,
         touched: &mut BTreeSet<Key>,
     ) -> Result<(), Error> {
         let RenderInput { reader, commit, keyring } = *read;
-        let (result, seen, wanted) = loop {
+        let (result, seen, wanted, budget) = loop {
             let mut files = CommitFiles::of((reader, commit), open, keyring);
-            let result = render::render_kustomization(folder, &mut files);
+            let mut budget = Budget::after(*spent);
+            let result = render::render_within(folder, &mut files, &mut budget);
             let CommitFiles { seen, wanted, failed, .. } = files;
             if let Some(error) = failed {
                 return Err(error.into());
             }
             if !open.fetch_lacking() {
-                break (proven(result, keyring), seen, wanted);
+                break (proven(result, keyring), seen, wanted, budget);
             }
         };
+        *spent = budget.total();
         for path in seen.keys() {
             self.readers.entry(path.clone()).or_default().insert(folder.clone());
         }
@@ -226,7 +234,8 @@ impl RenderedKustomizations {
         let waits = waits.map(|why| problem_of_base(&result.problems, &result.path, why));
         let at = |base: RemoteBase| (open.commit(&base).cloned(), base);
         let bases = wanted.into_iter().map(at).map(|(commit, base)| (base, commit)).collect();
-        let root = Root { path: result.path.clone(), seen, bases, waits };
+        let (cost, has_problems) = (budget.own(), !result.problems.is_empty());
+        let root = Root { path: result.path.clone(), seen, bases, waits, cost, has_problems };
         self.roots.insert(folder.clone(), Arc::new(root));
         manifests.put(Arc::new(result), touched);
         Ok(())

@@ -1,7 +1,7 @@
 //! JSON patch (RFC 6902), as lenient as Kubernetes.
 
 use json_patch::PatchOperation;
-use kinds::json_patch::lenient;
+use kinds::json_patch::{OperationError, Patcher};
 use serde_json::Value;
 
 use super::{Patch, PatchError};
@@ -9,10 +9,6 @@ use crate::codec;
 
 /// Most operations of one patch, as in Kubernetes.
 const OPERATIONS_MAX: usize = 10_000;
-
-/// Most bytes that `copy` operations may add, as in Kubernetes: without the limit, a few operations
-/// could double a value many times.
-const COPIED_BYTES_MAX: usize = 3 << 20;
 
 pub(super) fn parse(bytes: &[u8]) -> Result<(Patch, Vec<String>), PatchError> {
     let decoded = codec::json(bytes).map_err(|_| malformed("invalid JSON patch"))?;
@@ -34,21 +30,14 @@ fn malformed(text: &str) -> PatchError {
 
 pub(super) fn apply(live: &Value, operations: &[Value]) -> Result<Value, PatchError> {
     let mut value = live.clone();
-    let mut copied = 0;
+    let mut patcher = Patcher::default();
     for operation in operations {
         let operation: PatchOperation =
             serde_json::from_value(operation.clone()).map_err(|_| PatchError::Rejected)?;
-        let Some(operation) = lenient(&value, operation) else { continue };
-        if let PatchOperation::Copy(copy) = &operation {
-            copied +=
-                value.pointer(copy.from.as_str()).map_or(0, |source| source.to_string().len());
-            if copied > COPIED_BYTES_MAX {
-                return Err(PatchError::TooLarge(format!(
-                    "copying in this patch adds {copied} bytes, more than {COPIED_BYTES_MAX}"
-                )));
-            }
-        }
-        json_patch::patch(&mut value, &[operation]).map_err(|_| PatchError::Rejected)?;
+        patcher.apply(&mut value, operation).map_err(|error| match error {
+            OperationError::Unfit(_) => PatchError::Rejected,
+            limit => PatchError::TooLarge(format!("this patch exceeds a limit: {limit}")),
+        })?;
     }
     Ok(value)
 }

@@ -152,3 +152,23 @@ proptest! {
         }
     }
 }
+
+/// Must not happen: a patch of shallow operations builds a value that overflows the stack.
+#[test]
+fn no_kind_of_patch_nests_an_object_too_deep() {
+    let nested = |levels: usize| (0..levels).fold(json!({}), |inner, _| json!({ "a": inner }));
+    let round = [
+        json!({ "op": "add", "path": "/y", "value": nested(20) }),
+        json!({ "op": "move", "from": "/x", "path": format!("/y{}", "/a".repeat(20)) }),
+        json!({ "op": "move", "from": "/y", "path": "/x" }),
+    ];
+    let patch = Patch::Json(round.iter().cycle().take(9_900).cloned().collect());
+    let refused = apply(&json!({ "x": 1 }), &patch, Schema::named("v1", "ConfigMap")).unwrap_err();
+    assert_eq!(refused.to_string(), "this patch exceeds a limit: it is deeper than 64");
+    // The result of any other patch is as deep as the patch or the object.
+    for media in ["merge-patch+json", "strategic-merge-patch+json", "apply-patch+yaml"] {
+        let parsed =
+            Patch::parse(nested(70).to_string().as_bytes(), &format!("application/{media}"));
+        assert!(matches!(parsed, Err(PatchError::Malformed(_))), "{media}");
+    }
+}

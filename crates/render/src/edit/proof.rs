@@ -13,7 +13,7 @@ use super::{
     Repository,
     tree::{Changes, Tree},
 };
-use crate::{Manifests, PathContent, RenderedObject, render_file, render_kustomization};
+use crate::{Budget, Manifests, PathContent, RenderedObject, render_file, render_within};
 
 /// Fields that kustomizations add to all their objects.
 const MARKS: [&str; 4] = ["labels", "annotations", "matchLabels", "selector"];
@@ -137,8 +137,10 @@ fn put_together(
         }
         folders.extend((repository.readers)(path));
     }
+    let mut budget = Budget::default();
     for folder in folders {
-        next.manifests.put(Arc::new(render_kustomization(&folder, tree)), touched);
+        budget = Budget::after(budget.total());
+        next.manifests.put(Arc::new(render_within(&folder, tree, &mut budget)), touched);
         next.rendered.insert(folder);
     }
 }

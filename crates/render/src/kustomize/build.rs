@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::{
     Files, PathContent,
+    budget::{Budget, Excess, Size},
     fields::{Generator, GeneratorOptions, Image, Label, Patch, Replacement, Replica, Texts},
     file::{Kustomization, NAMES},
     folders::{inside, join, resolve},
@@ -38,13 +39,11 @@ const FILES_MAX: usize = 10_000;
 /// Most objects of one rendering; no real kustomization has more.
 const OBJECTS_MAX: usize = 10_000;
 
-/// Most bytes that the texts of kustomizations may add to all objects together, 256 MiB: one long
-/// label for ten thousand objects takes many bytes.
-const WORK_BYTES_MAX: usize = 256 << 20;
+/// The steps of the [`Budget`] that a transformer takes for one object.
+const TRANSFORM_STEPS: usize = 16;
 
-/// Bytes that each step counts for one object in addition, so that the number of small steps is
-/// limited too.
-const STEP_BYTES: usize = 64;
+/// The steps that finding a path in the repository takes.
+const FIND_STEPS: usize = 50;
 
 /// Longest prefix or suffix in bytes: object names are not longer.
 const AFFIX_BYTES_MAX: usize = 253;
@@ -61,22 +60,26 @@ pub(super) struct Output {
 }
 
 /// Renders one kustomization.
-pub(super) fn build(files: &mut dyn Files, folder: &str) -> Output {
-    run(files, folder, false)
+pub(super) fn build(files: &mut dyn Files, folder: &str, budget: &mut Budget) -> Output {
+    run(files, folder, budget, false)
 }
 
 /// As [`build`], and records the trail of each object.
 pub(super) fn trace(files: &mut dyn Files, folder: &str) -> Output {
-    run(files, folder, true)
+    run(files, folder, &mut Budget::default(), true)
 }
 
-fn run(files: &mut dyn Files, folder: &str, traced: bool) -> Output {
-    let mut build = Build { traced, ..Build::new(files) };
+fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -> Output {
+    let mut build = Build { traced, budget: *budget, ..Build::new(files) };
     let mut set = Vec::new();
     match build.kustomization(folder) {
         Ok(Some(file)) => set = build.folder(folder, &file, set),
         Ok(None) => {}
         Err(problem) => build.problems.push(problem),
+    }
+    *budget = build.budget;
+    if let Err(excess) = budget.check() {
+        return exceeded(folder, excess, build.problems);
     }
     for resource in set.iter_mut().filter(|resource| resource.hashed) {
         let name = format!("{}-{}", resource.name(), generate::hash(&resource.value));
@@ -89,6 +92,7 @@ fn run(files: &mut dyn Files, folder: &str, traced: bool) -> Output {
         build.problems.push(Problem { file, line, field: String::new(), message });
     }
     build.put_vars(&mut set);
+    *budget = build.budget;
     set.retain(|resource| !resource.is_local());
     let mut known = BTreeSet::new();
     for twice in set.iter().filter(|resource| !known.insert(resource.id())) {
@@ -101,6 +105,16 @@ fn run(files: &mut dyn Files, folder: &str, traced: bool) -> Output {
         resource.annotations_to_texts();
     }
     Output { set, problems: build.problems, warnings: build.warnings, sealed: build.sealed }
+}
+
+/// The output of a rendering that ran out of budget. Every later step failed too, so only the first
+/// problem is reported.
+fn exceeded(folder: &str, excess: Excess, problems: Vec<Problem>) -> Output {
+    let message = excess.to_string();
+    let first = problems.into_iter().find(|problem| problem.message.contains(&message));
+    let file = join(folder, NAMES[0]);
+    let problems = vec![first.unwrap_or(Problem { file, message, ..Problem::default() })];
+    Output { set: Vec::new(), problems, warnings: Vec::new(), sealed: Vec::new() }
 }
 
 struct Build<'f> {
@@ -118,7 +132,7 @@ struct Build<'f> {
     /// The folders whose kustomizations are being rendered, the outermost first.
     open: Vec<String>,
     read: usize,
-    work: usize,
+    budget: Budget,
     /// Whether each object records its state in each kustomization.
     traced: bool,
 }
@@ -135,7 +149,7 @@ impl<'f> Build<'f> {
             vars: Vec::new(),
             open: Vec::new(),
             read: 0,
-            work: 0,
+            budget: Budget::default(),
             traced: false,
         }
     }
@@ -156,24 +170,22 @@ impl<'f> Build<'f> {
         if self.incomplete { Ok(()) } else { Err(why) }
     }
 
-    /// Counts a step, and the bytes that it adds to each of `objects` objects.
-    fn may_add(&mut self, bytes: usize, objects: usize) -> Result<(), String> {
-        let bytes = bytes.saturating_add(STEP_BYTES);
-        self.work = self.work.saturating_add(bytes.saturating_mul(objects));
-        match self.work > WORK_BYTES_MAX {
-            true => Err(format!(
-                "the objects grow by more than {WORK_BYTES_MAX} bytes: change fewer at a time"
-            )),
-            false => Ok(()),
-        }
+    /// Counts the visit of a transformer to each object; it counts what it writes itself.
+    fn may_visit(&mut self, set: &[Resource]) -> Result<(), String> {
+        Ok(self.budget.work(set.len() * TRANSFORM_STEPS)?)
     }
 
     fn find(&mut self, path: &str) -> Result<PathContent, String> {
         self.read += 1;
-        match self.read > FILES_MAX {
-            true => Err(format!("more than {FILES_MAX} files are read: name fewer")),
-            false => Ok(self.files.find(path)),
+        if self.read > FILES_MAX {
+            return Err(format!("more than {FILES_MAX} files are read: name fewer"));
         }
+        self.budget.work(FIND_STEPS)?;
+        let found = self.files.find(path);
+        if let PathContent::File(bytes) = &found {
+            self.budget.grow(Size { bytes: bytes.len(), values: 0 })?;
+        }
+        Ok(found)
     }
 
     /// Reads a file in the folder of a kustomization or below it.
@@ -239,6 +251,7 @@ impl<'f> Build<'f> {
     fn resources(&mut self, folder: &str, file: &Kustomization, set: &mut Vec<Resource>) {
         let mut all = file.list::<String>("resources", &mut self.problems);
         all.extend(file.list::<String>("bases", &mut self.problems));
+        let mut known = set.iter().enumerate().map(|(i, resource)| (resource.id(), i)).collect();
         for (field, reference) in all {
             let more = match self.resource(folder, &reference) {
                 Ok(more) => more,
@@ -252,7 +265,7 @@ impl<'f> Build<'f> {
                 self.say(file, &field, format!("there are more than {OBJECTS_MAX} objects"));
                 return;
             }
-            for (twice, before) in append(set, more) {
+            for (twice, before) in append(set, &mut known, more) {
                 let message = format!(
                     "{} is there already, from {}:{}: keep one of the two",
                     twice.shown(),
@@ -378,6 +391,15 @@ impl<'f> Build<'f> {
                 return Vec::new();
             }
         };
+        let mut size = Size::default();
+        documents.iter().for_each(|document| size.add(&document.value));
+        // The bytes of the file are counted already; aliases add to them.
+        size.bytes = size.bytes.saturating_sub(source.bytes.len());
+        if let Err(excess) = self.budget.grow(size) {
+            let (file, message) = (source.path.clone(), excess.to_string());
+            self.problems.push(Problem { file, message, ..Problem::default() });
+            return Vec::new();
+        }
         match sealed::take(&source.path, &source.bytes, &mut documents) {
             Ok(sealed) => self.sealed.extend(sealed.map(Arc::new)),
             Err(problems) => {
@@ -443,6 +465,13 @@ impl<'f> Build<'f> {
                 let object = generate::object(made, &generator, &options, &mut read);
                 match object {
                     Ok(value) => {
+                        // The files are counted already; every object repeats the options.
+                        let size =
+                            Size { bytes: Size::of(&value["metadata"]).bytes, ..Size::of(&value) };
+                        let counted = self.budget.work(set.len()).and(self.budget.grow(size));
+                        if let Err(excess) = counted {
+                            return self.say(file, &field, excess);
+                        }
                         let mut resource = Resource::new(value, file.position(&field));
                         resource.hashed = !options.disable_name_suffix_hash;
                         let absorbed = absorb(set, resource, &generator.behavior);
@@ -468,8 +497,8 @@ impl<'f> Build<'f> {
         if !namespace.is_empty() {
             let specs = with(specs::NAMESPACES, &tables.namespace);
             let set_all = self
-                .may_add(namespace.len(), set.len())
-                .and_then(|()| transform::namespace(set, &namespace, &specs));
+                .may_visit(set)
+                .and_then(|()| transform::namespace(set, &namespace, &specs, &mut self.budget));
             self.check(file, "namespace", set_all);
         }
         for (field, end, more) in [
@@ -484,7 +513,7 @@ impl<'f> Build<'f> {
         self.json_patches(folder, file, set);
         for (field, replica) in file.list::<Replica>("replicas", &mut self.problems) {
             let specs = with(specs::REPLICAS, &tables.replicas);
-            let done = self.may_add(0, set.len()).and_then(|()| {
+            let done = self.may_visit(set).and_then(|()| {
                 transform::replicas(set, &replica, &specs).or_else(|why| self.excused(why))
             });
             self.check(file, &field, done);
@@ -492,9 +521,9 @@ impl<'f> Build<'f> {
         let mut images = file.list::<Image>("images", &mut self.problems);
         images.extend(file.list::<Image>("imageTags", &mut self.problems));
         for (field, image) in images {
-            let done = self
-                .may_add(image.new_name.len() + image.new_tag.len(), set.len())
-                .and_then(|()| transform::image(set, &image, &with(&[], &tables.images)));
+            let done = self.may_visit(set).and_then(|()| {
+                transform::image(set, &image, &with(&[], &tables.images), &mut self.budget)
+            });
             self.check(file, &field, done);
         }
         self.replacements(folder, file, set);
@@ -509,7 +538,7 @@ impl<'f> Build<'f> {
     ) -> Result<(), String> {
         match text.len() {
             0 => Ok(()),
-            1..=AFFIX_BYTES_MAX => transform::rename(set, (text, end), specs),
+            1..=AFFIX_BYTES_MAX => transform::rename(set, (text, end), specs, &mut self.budget),
             _ => Err(format!("is longer than {AFFIX_BYTES_MAX} bytes")),
         }
     }
@@ -534,9 +563,8 @@ impl<'f> Build<'f> {
         texts: &Texts,
         specs: &[Spec<'_>],
     ) -> Result<(), String> {
-        let bytes = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
-        self.may_add(bytes, set.len())?;
-        transform::put(set, texts, specs)
+        self.may_visit(set)?;
+        transform::put(set, texts, specs, &mut self.budget)
     }
 
     /// Adds the content of the files in `configurations` to the tables.
@@ -567,7 +595,7 @@ impl<'f> Build<'f> {
                 objects.iter().try_for_each(|object| {
                     let named = |why| format!("{}: {why}", object.shown());
                     let (all, fields) = Transformer::read(object).map_err(named)?;
-                    self.may_add(fields * STEP_BYTES, set.len())?;
+                    self.budget.work((fields + TRANSFORM_STEPS) * set.len())?;
                     all.iter().try_for_each(|one| {
                         let done = self.do_one(folder, (file, &field), one, set);
                         done.or_else(|why| self.excused(why)).map_err(named)
@@ -585,8 +613,8 @@ impl<'f> Build<'f> {
         transformer: &Transformer,
         set: &mut Vec<Resource>,
     ) -> Result<(), String> {
-        let patch = |build: &mut Self, path: &str, text: &str, objects: usize| {
-            build.load(folder, file, field, (path, text), objects)
+        let patch = |build: &mut Self, path: &str, text: &str| {
+            build.load(folder, file, field, (path, text))
         };
         match transformer {
             Transformer::Prefix(affix) => {
@@ -597,36 +625,40 @@ impl<'f> Build<'f> {
             }
             Transformer::Namespace(namespace) if namespace.name().is_empty() => Ok(()),
             Transformer::Namespace(namespace) => {
-                self.may_add(namespace.name().len(), set.len())?;
-                transform::namespace(set, namespace.name(), &with(&[], &namespace.field_specs))
+                self.may_visit(set)?;
+                transform::namespace(
+                    set,
+                    namespace.name(),
+                    &with(&[], &namespace.field_specs),
+                    &mut self.budget,
+                )
             }
             Transformer::Labels(marks) | Transformer::Annotations(marks) => {
                 self.put(set, marks.texts(), &with(&[], &marks.field_specs))
             }
             Transformer::Image(images) => {
                 let image = &images.image_tag;
-                self.may_add(image.new_name.len() + image.new_tag.len(), set.len())?;
-                transform::image(set, image, &with(&[], &images.field_specs))
+                self.may_visit(set)?;
+                transform::image(set, image, &with(&[], &images.field_specs), &mut self.budget)
             }
             Transformer::Replicas(replicas) => {
-                self.may_add(0, set.len())?;
+                self.may_visit(set)?;
                 transform::replicas(set, &replicas.replica, &with(&[], &replicas.field_specs))
             }
             Transformer::Patch(one) => {
-                let objects = if one.target.is_some() { set.len() } else { 1 };
-                let patch = patch(self, &one.path, &one.patch, objects)?;
-                patch::apply(set, &patch, one.target.as_ref(), one.options)
+                let patch = patch(self, &one.path, &one.patch)?;
+                patch::apply(set, &patch, one.target.as_ref(), one.options, &mut self.budget)
             }
             Transformer::JsonPatch(one) => {
-                let patch = patch(self, &one.path, &one.patch, set.len())?;
-                patch::json_only(set, &patch, one.target.as_ref())
+                let patch = patch(self, &one.path, &one.patch)?;
+                patch::json_only(set, &patch, one.target.as_ref(), &mut self.budget)
             }
             Transformer::MergePatches(all) => {
                 let texts = [("", all.patches.as_str())].into_iter();
                 let paths = all.paths.iter().map(|path| (path.as_str(), ""));
                 for (path, text) in paths.chain(texts.filter(|(_, text)| !text.is_empty())) {
-                    let patch = patch(self, path, text, 1)?;
-                    patch::apply(set, &patch, None, Default::default())?;
+                    let patch = patch(self, path, text)?;
+                    patch::apply(set, &patch, None, Default::default(), &mut self.budget)?;
                 }
                 Ok(())
             }
@@ -664,8 +696,15 @@ impl<'f> Build<'f> {
             }
         }
         let Some((_, at)) = vars.first().filter(|_| !values.is_empty()) else { return };
-        let room = WORK_BYTES_MAX.saturating_sub(self.work);
-        if let Err(message) = vars::put(set, &values, &self.tables.var_reference, room) {
+        let size = |set: &[Resource]| {
+            let mut size = Size::default();
+            set.iter().for_each(|resource| size.add(&resource.value));
+            size
+        };
+        let before = size(set);
+        let put = vars::put(set, &values, &self.tables.var_reference, self.budget.bytes_left());
+        let counted = self.budget.change(before, size(set)).map_err(String::from);
+        if let Err(message) = counted.and(put) {
             self.problems.push(Problem { message, ..at.clone() });
         }
     }
@@ -677,7 +716,6 @@ impl<'f> Build<'f> {
         file: &Kustomization,
         field: &str,
         (path, text): (&str, &str),
-        objects: usize,
     ) -> Result<patch::Patch, String> {
         let (position, bytes) = match (path, text.trim()) {
             ("", "") => return Err("a patch needs a path or a patch".to_owned()),
@@ -689,7 +727,7 @@ impl<'f> Build<'f> {
             }
             _ => return Err("a patch has a path or a patch, not both: remove one".to_owned()),
         };
-        self.may_add(bytes.len(), objects)?;
+        self.budget.work(bytes.len())?;
         let fault = |fault: Fault| match path {
             "" => format!("line {} of the patch: {}", fault.line, fault.message),
             path => format!("{path}:{}: {}", fault.line, fault.message),
@@ -708,10 +746,10 @@ impl<'f> Build<'f> {
             let itself = yaml::documents(text.as_bytes());
             let is_patch = itself.is_ok_and(|all| all.iter().any(Value::is_object));
             let source_text = if is_patch { ("", text.as_str()) } else { (text.as_str(), "") };
-            let done = self.load(folder, file, &field, source_text, 1).and_then(|patch| {
+            let done = self.load(folder, file, &field, source_text).and_then(|patch| {
                 match self.incomplete && !patch.finds_all(set) {
                     true => Ok(()),
-                    false => patch::apply(set, &patch, None, Default::default()),
+                    false => patch::apply(set, &patch, None, Default::default(), &mut self.budget),
                 }
             });
             self.check(file, &field, done);
@@ -720,12 +758,18 @@ impl<'f> Build<'f> {
 
     fn patches(&mut self, folder: &str, file: &Kustomization, set: &mut Vec<Resource>) {
         for (field, entry) in file.list::<Patch>("patches", &mut self.problems) {
-            let objects = if entry.target.is_some() { set.len() } else { 1 };
-            let done = self
-                .load(folder, file, &field, (&entry.path, &entry.patch), objects)
-                .and_then(|patch| match self.incomplete && !patch.finds_all(set) {
-                    true if entry.target.is_none() => Ok(()),
-                    _ => patch::apply(set, &patch, entry.target.as_ref(), entry.options),
+            let done =
+                self.load(folder, file, &field, (&entry.path, &entry.patch)).and_then(|patch| {
+                    match self.incomplete && !patch.finds_all(set) {
+                        true if entry.target.is_none() => Ok(()),
+                        _ => patch::apply(
+                            set,
+                            &patch,
+                            entry.target.as_ref(),
+                            entry.options,
+                            &mut self.budget,
+                        ),
+                    }
                 });
             self.check(file, &field, done);
         }
@@ -733,9 +777,10 @@ impl<'f> Build<'f> {
 
     fn json_patches(&mut self, folder: &str, file: &Kustomization, set: &mut [Resource]) {
         for (field, entry) in file.list::<Patch>("patchesJson6902", &mut self.problems) {
-            let done = self
-                .load(folder, file, &field, (&entry.path, &entry.patch), set.len())
-                .and_then(|patch| patch::json_only(set, &patch, entry.target.as_ref()));
+            let done =
+                self.load(folder, file, &field, (&entry.path, &entry.patch)).and_then(|patch| {
+                    patch::json_only(set, &patch, entry.target.as_ref(), &mut self.budget)
+                });
             self.check(file, &field, done);
         }
     }
@@ -759,12 +804,8 @@ impl<'f> Build<'f> {
             path => listed(&*self.source(folder, path)?)?,
         };
         all.iter().try_for_each(|one| {
-            self.may_add(0, set.len())?;
-            let bytes = match replace::apply(set, one) {
-                Err(why) => return self.excused(why),
-                Ok(bytes) => bytes,
-            };
-            self.may_add(bytes, 1)
+            self.may_visit(set)?;
+            replace::apply(set, one, &mut self.budget).or_else(|why| self.excused(why))
         })
     }
 }
@@ -789,7 +830,7 @@ fn listed(source: &Source) -> Result<Vec<Replacement>, String> {
 fn absorb(set: &mut Vec<Resource>, mut new: Resource, behavior: &str) -> Result<(), String> {
     let behavior = Behavior::parse(behavior)?;
     let id = new.id();
-    let meant: Vec<usize> = (0..set.len()).filter(|i| set[*i].ids().contains(&id)).collect();
+    let meant: Vec<usize> = (0..set.len()).filter(|i| set[*i].has_id(&id)).collect();
     match (meant.as_slice(), behavior) {
         ([], Behavior::Create) => set.push(new),
         ([], _) => {

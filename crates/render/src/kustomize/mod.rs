@@ -8,6 +8,7 @@
 //! their details follow the kustomize version in kubectl
 //! (kubectl.docs.kubernetes.io/references/kustomize), and tests/kustomize compares the two.
 
+mod budget;
 mod build;
 mod fields;
 mod file;
@@ -35,6 +36,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::Value;
 
+pub use budget::{Budget, Cost};
 pub use layout::Layout;
 pub use remote::RemoteBase;
 pub use trail::selector_labels;
@@ -113,16 +115,22 @@ impl Files for MemoryFiles<'_> {
 /// The result depends only on the paths that are requested from `files`. A kustomization with
 /// problems gives no objects, since a part of them would not be what its author wrote.
 pub fn render_kustomization(folder: &str, files: &mut dyn Files) -> FileResult {
+    render_within(folder, files, &mut Budget::default())
+}
+
+/// As [`render_kustomization`], for one of several kustomizations of a commit: the rendering stops
+/// with a problem when `budget` is used up.
+pub fn render_within(folder: &str, files: &mut dyn Files, budget: &mut Budget) -> FileResult {
     let path = folders::join(folder, name_in(folder, files));
     let mut result = FileResult { path, built: true, ..FileResult::default() };
-    if is_component(&result.path, files) {
+    if !budget.is_exceeded() && is_component(&result.path, files) {
         let message = "this Component is named by no kustomization of the source: nothing of it \
                        is read";
         let (file, line) = (result.path.clone(), 1);
         result.warnings.push(Problem { file, line, field: "kind".into(), message: message.into() });
         return result;
     }
-    let made = build::build(files, folder);
+    let made = build::build(files, folder, budget);
     if made.problems.is_empty() {
         result.sealed = made.sealed;
         admit(made.set, &mut result);
@@ -142,7 +150,7 @@ pub fn render_kustomization(folder: &str, files: &mut dyn Files) -> FileResult {
 ///
 /// All problems of the kustomization.
 pub fn build_values(folder: &str, files: &mut dyn Files) -> Result<Vec<Value>, Vec<Problem>> {
-    let made = build::build(files, folder);
+    let made = build::build(files, folder, &mut Budget::default());
     match made.problems.is_empty() {
         true => Ok(made.set.into_iter().map(|resource| resource.value).collect()),
         false => Err(made.problems),

@@ -1,21 +1,18 @@
 //! Strategic merge patches and JSON patches, and the choice of the objects that they change.
 
 use json_patch::PatchOperation;
-use kinds::json_patch::lenient;
+use kinds::json_patch::{OperationError, Patcher};
 use model::explain;
 use serde_json::Value;
 
 use super::{
+    budget::{Budget, Size},
     fields::{PatchOptions, Target},
     merge,
     paths::{bounded, depth},
     resource::{FilePosition, Resource},
     select::Matcher,
 };
-
-/// Most bytes that the `copy` operations of one patch may add, 3 MiB: otherwise a few operations
-/// could double a value again and again.
-const COPIED_BYTES_MAX: usize = 3 << 20;
 
 /// The two forms of a patch.
 pub(super) enum Patch {
@@ -51,7 +48,10 @@ impl Patch {
     /// Whether every object that the patch refers to exists.
     pub(super) fn finds_all(&self, set: &[Resource]) -> bool {
         let Self::Merge(patches) = self else { return true };
-        let is_there = |patch: &Resource| set.iter().any(|one| one.ids().contains(&patch.id()));
+        let is_there = |patch: &Resource| {
+            let id = patch.id();
+            set.iter().any(|one| one.has_id(&id))
+        };
         patches.iter().all(is_there)
     }
 }
@@ -62,16 +62,18 @@ pub(super) fn apply(
     patch: &Patch,
     target: Option<&Target>,
     options: PatchOptions,
+    budget: &mut Budget,
 ) -> Result<(), String> {
     match (patch, target) {
         (Patch::Json(_), None) => Err("a list of operations needs a target: say which objects it \
                                        changes"
             .to_owned()),
         (Patch::Json(operations), Some(target)) => {
+            budget.work(set.len())?;
             let matcher = Matcher::new(target)?;
             for resource in set.iter_mut().filter(|resource| matcher.matches(resource)) {
                 resource.remember();
-                json(resource, operations)?;
+                json(resource, operations, budget)?;
             }
             Ok(())
         }
@@ -79,12 +81,13 @@ pub(super) fn apply(
             let [patch] = patches.as_slice() else {
                 return Err("with a target there is one patch to an entry: divide it".to_owned());
             };
+            budget.work(set.len())?;
             let matcher = Matcher::new(target)?;
             let meant = |resource: &Resource| matcher.matches(resource);
-            merge_into(set, patch, options, &meant)
+            merge_into(set, patch, options, &meant, budget)
         }
         (Patch::Merge(patches), None) => {
-            patches.iter().try_for_each(|patch| merge_one(set, patch, options))
+            patches.iter().try_for_each(|patch| merge_one(set, patch, options, budget))
         }
     }
 }
@@ -94,9 +97,11 @@ fn merge_one(
     set: &mut Vec<Resource>,
     patch: &Resource,
     options: PatchOptions,
+    budget: &mut Budget,
 ) -> Result<(), String> {
+    budget.work(set.len())?;
     let wanted = patch.id();
-    let is_meant = |resource: &Resource| resource.ids().contains(&wanted);
+    let is_meant = |resource: &Resource| resource.has_id(&wanted);
     match set.iter().filter(|resource| is_meant(resource)).count() {
         0 => Err(format!(
             "there is no {} of {:?} to patch: kind, apiVersion, name and namespace must be those \
@@ -104,7 +109,7 @@ fn merge_one(
             patch.shown(),
             patch.api_version()
         )),
-        1 => merge_into(set, patch, options, &is_meant),
+        1 => merge_into(set, patch, options, &is_meant, budget),
         n => Err(format!("there are {n} of {}: add a target", patch.shown())),
     }
 }
@@ -114,14 +119,25 @@ fn merge_into(
     patch: &Resource,
     options: PatchOptions,
     is_meant: &dyn Fn(&Resource) -> bool,
+    budget: &mut Budget,
 ) -> Result<(), String> {
     let mut wrong = None;
-    set.retain_mut(|resource| match is_meant(resource) {
-        false => true,
-        true => merge_object(resource, patch, options).unwrap_or_else(|message| {
-            wrong.get_or_insert(format!("{}: {message}", resource.shown()));
-            true
-        }),
+    let patch_size = Size::of(&patch.value);
+    let mut merge = |resource: &mut Resource| -> Result<bool, String> {
+        let before = Size::of(&resource.value);
+        // The patch is copied for each object, also where it changes nothing.
+        budget.change(patch_size, patch_size)?;
+        let stays = merge_object(resource, patch, options)?;
+        budget.change(before, Size::of(&resource.value))?;
+        Ok(stays)
+    };
+    set.retain_mut(|resource| {
+        wrong.is_some()
+            || !is_meant(resource)
+            || merge(resource).unwrap_or_else(|message| {
+                wrong = Some(format!("{}: {message}", resource.shown()));
+                true
+            })
     });
     wrong.map_or(Ok(()), Err)
 }
@@ -158,6 +174,7 @@ pub(super) fn json_only(
     set: &mut [Resource],
     patch: &Patch,
     target: Option<&Target>,
+    budget: &mut Budget,
 ) -> Result<(), String> {
     let Patch::Json(operations) = patch else {
         return Err("a patch of patchesJson6902 is a list of operations".to_owned());
@@ -165,43 +182,31 @@ pub(super) fn json_only(
     let Some(target) = target.filter(|target| !target.name.is_empty()) else {
         return Err("the target needs a name".to_owned());
     };
+    budget.work(set.len())?;
     let matcher = Matcher::new(target)?;
     let mut meant = set.iter_mut().filter(|resource| matcher.matches(resource));
-    meant.try_for_each(|resource| json(resource, operations))
+    meant.try_for_each(|resource| json(resource, operations, budget))
 }
 
-fn json(resource: &mut Resource, operations: &[Value]) -> Result<(), String> {
-    let mut copied = 0;
+fn json(resource: &mut Resource, operations: &[Value], budget: &mut Budget) -> Result<(), String> {
+    let (before, mut patcher) = (Size::of(&resource.value), Patcher::default());
     for (number, operation) in operations.iter().enumerate() {
         let shown = resource.shown();
         let wrong = |why: String| format!("{shown}: operation {number}: {why}");
+        let size = Size::of(operation);
+        budget.change(size, size)?;
         let operation: PatchOperation = serde_json::from_value(operation.clone())
             .map_err(|error| wrong(explain(&error.to_string())))?;
-        let Some(operation) = lenient(&resource.value, operation) else { continue };
-        shallow(&resource.value, &operation).map_err(wrong)?;
-        if let PatchOperation::Copy(copy) = &operation {
-            let source = resource.value.pointer(copy.from.as_str());
-            copied += source.map_or(0, |source| source.to_string().len());
-            if copied > COPIED_BYTES_MAX {
-                return Err(wrong(format!("copies more than {COPIED_BYTES_MAX} bytes")));
-            }
-        }
-        json_patch::patch(&mut resource.value, &[operation])
-            .map_err(|error| wrong(error.kind.to_string()))?;
+        let visits = patcher.visits();
+        let applied = patcher.apply(&mut resource.value, operation);
+        budget.work(patcher.visits() - visits)?;
+        applied.map_err(|error| match error {
+            OperationError::Unfit(error) => wrong(error.kind.to_string()),
+            limit => wrong(limit.to_string()),
+        })?;
     }
+    budget.change(before, Size::of(&resource.value))?;
     bounded(depth(&resource.value)).map_err(|why| format!("{}: {why}", resource.shown()))?;
     resource.annotations_to_texts();
     Ok(())
-}
-
-/// Refuses an operation whose path is too deep, or that copies or moves a value that is nested too
-/// deep.
-fn shallow(value: &Value, operation: &PatchOperation) -> Result<(), String> {
-    let from = match operation {
-        PatchOperation::Copy(copy) => value.pointer(copy.from.as_str()),
-        PatchOperation::Move(moved) => value.pointer(moved.from.as_str()),
-        _ => None,
-    };
-    bounded(operation.path().as_str().matches('/').count())?;
-    bounded(from.map_or(0, depth))
 }

@@ -4,6 +4,7 @@ use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::{
+    budget::{Budget, Size},
     fields::{From, ReplaceOptions, Replacement, To},
     paths,
     resource::{Gvk, Resource},
@@ -18,19 +19,18 @@ const NAME: &str = "metadata.name";
 /// added to itself again and again would double each time.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// Applies one replacement, and returns the number of written bytes.
-pub(super) fn apply(set: &mut [Resource], replacement: &Replacement) -> Result<usize, String> {
+/// Applies one replacement.
+pub(super) fn apply(
+    set: &mut [Resource],
+    replacement: &Replacement,
+    budget: &mut Budget,
+) -> Result<(), String> {
     let Some(source) = replacement.source.as_ref().filter(|_| !replacement.targets.is_empty())
     else {
         return Err("a replacement needs a source and at least one target".to_owned());
     };
     let value = taken(set, source)?;
-    let bytes = value.to_string().len();
-    let mut written = 0;
-    for target in &replacement.targets {
-        written += bytes * put(set, &value, target)?;
-    }
-    Ok(written)
+    replacement.targets.iter().try_for_each(|target| put(set, &value, target, budget))
 }
 
 /// Reads the value of the source.
@@ -145,8 +145,14 @@ fn look<'v>(value: &'v Value, parts: &[String]) -> Option<&'v Value> {
     look(next?, rest)
 }
 
-/// Writes the value into every selected object; returns the number of written fields.
-fn put(set: &mut [Resource], value: &Value, target: &To) -> Result<usize, String> {
+/// Writes the value into every selected object.
+fn put(
+    set: &mut [Resource],
+    value: &Value,
+    target: &To,
+    budget: &mut Budget,
+) -> Result<(), String> {
+    budget.work(set.len() * (1 + target.reject.len()))?;
     let Some(select) = &target.select else {
         return Err("a target needs select: say which objects".to_owned());
     };
@@ -158,7 +164,6 @@ fn put(set: &mut [Resource], value: &Value, target: &To) -> Result<usize, String
         .collect::<Result<_, _>>()?;
     let name = [NAME.to_owned()];
     let fields = if target.field_paths.is_empty() { &name[..] } else { &target.field_paths };
-    let mut times = 0;
     for resource in set.iter_mut() {
         let ids = resource.ids();
         let is_meant = marks.match_all(resource) && ids.iter().any(|id| exact.selects(id));
@@ -171,11 +176,11 @@ fn put(set: &mut [Resource], value: &Value, target: &To) -> Result<usize, String
         }
         let shown = resource.shown();
         for field in fields {
-            times += put_field(&mut resource.value, value, field, &target.options)
+            put_field(&mut resource.value, value, field, &target.options, budget)
                 .map_err(|message| format!("{shown}: {message}"))?;
         }
     }
-    Ok(times)
+    Ok(())
 }
 
 fn put_field(
@@ -183,20 +188,22 @@ fn put_field(
     value: &Value,
     field: &str,
     options: &ReplaceOptions,
-) -> Result<usize, String> {
+    budget: &mut Budget,
+) -> Result<(), String> {
+    budget.work(Size::of(object).values)?;
     let made = options.create.then(|| match value {
         Value::Object(_) => Value::Object(Map::new()),
         Value::Array(_) => Value::Array(Vec::new()),
         _ => Value::Null,
     });
-    let walk = Walk { made, value, options };
+    let mut walk = Walk { made, value, options, budget };
     let parts = parts(field);
     paths::bounded(parts.len())?;
     let times = walk.value(object, &parts, false)?;
     paths::bounded(paths::depth(object))?;
     match times {
         0 => Err(format!("there is no field {field:?}: set create: true, or mend the path")),
-        times => Ok(times),
+        _ => Ok(()),
     }
 }
 
@@ -205,11 +212,12 @@ struct Walk<'a> {
     made: Option<Value>,
     value: &'a Value,
     options: &'a ReplaceOptions,
+    budget: &'a mut Budget,
 }
 
 impl Walk<'_> {
     /// Sets the value at a path; `fresh` means that this value was just created.
-    fn value(&self, here: &mut Value, parts: &[String], fresh: bool) -> Result<usize, String> {
+    fn value(&mut self, here: &mut Value, parts: &[String], fresh: bool) -> Result<usize, String> {
         let Some((part, rest)) = parts.split_first() else {
             return self.set(here, fresh).map(|()| 1);
         };
@@ -243,7 +251,7 @@ impl Walk<'_> {
     }
 
     fn field(
-        &self,
+        &mut self,
         map: &mut Map<String, Value>,
         part: &str,
         rest: &[String],
@@ -257,7 +265,7 @@ impl Walk<'_> {
     }
 
     fn at_index(
-        &self,
+        &mut self,
         here: &mut Value,
         at: usize,
         rest: &[String],
@@ -277,7 +285,7 @@ impl Walk<'_> {
     }
 
     fn matching(
-        &self,
+        &mut self,
         here: &mut Value,
         key: &str,
         pattern: &str,
@@ -315,7 +323,8 @@ impl Walk<'_> {
         Ok(times)
     }
 
-    fn set(&self, here: &mut Value, fresh: bool) -> Result<(), String> {
+    fn set(&mut self, here: &mut Value, fresh: bool) -> Result<(), String> {
+        self.budget.grow(Size::of(self.value))?;
         let delimiter = self.options.delimiter.as_str();
         let Some(old) = scalar(here) else {
             return match delimiter {

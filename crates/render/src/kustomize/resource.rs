@@ -1,6 +1,9 @@
 //! One object and its names while the kustomizations change it.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use model::GroupKind;
 use serde_json::{Map, Value};
@@ -186,6 +189,18 @@ impl Resource {
         ids
     }
 
+    /// Whether this is the current or an earlier identity.
+    pub(super) fn has_id(&self, id: &Id) -> bool {
+        // Most objects have another name, which is found without allocating.
+        (self.name() == id.name || self.earlier.iter().any(|earlier| earlier.name == id.name))
+            && self.ids().contains(id)
+    }
+
+    /// The name of the first identity.
+    pub(super) fn first_name(&self) -> &str {
+        self.earlier.first().map_or_else(|| self.name(), |earlier| &earlier.name)
+    }
+
     /// The first identity.
     pub(super) fn first_id(&self) -> Id {
         match self.earlier.first() {
@@ -289,13 +304,12 @@ impl Resource {
 }
 
 /// Adds objects to others; returns those that exist already, each with the position of the existing
-/// object.
+/// object. `known` has the index of each object of `set`.
 pub(super) fn append(
     set: &mut Vec<Resource>,
+    known: &mut BTreeMap<Id, usize>,
     more: impl IntoIterator<Item = Resource>,
 ) -> Vec<(Resource, FilePosition)> {
-    let mut known: std::collections::BTreeMap<Id, usize> =
-        set.iter().enumerate().map(|(i, resource)| (resource.id(), i)).collect();
     let mut twice = Vec::new();
     for resource in more {
         let id = resource.id();

@@ -40,15 +40,19 @@ impl Matcher {
 
     /// Whether an object is selected, by its original name or its present one.
     pub(super) fn matches(&self, resource: &Resource) -> bool {
-        let (first, now) = (resource.first_id(), resource.id());
         let fits = |wanted: &Option<Regex>, texts: &[&str]| {
             wanted.as_ref().is_none_or(|regex| texts.iter().any(|text| regex.is_match(text)))
         };
+        // Most objects fail these two conditions, which need no allocation.
+        if !fits(&self.name, &[resource.first_name(), resource.name()])
+            || !fits(&self.kind, &[resource.kind()])
+        {
+            return false;
+        }
+        let (first, now) = (resource.first_id(), resource.id());
         fits(&self.namespace, &[&first.namespace, &now.namespace])
-            && fits(&self.name, &[&first.name, &now.name])
             && fits(&self.group, &[&now.group])
             && fits(&self.version, &[&now.version])
-            && fits(&self.kind, &[&now.kind])
             && self.marks.match_all(resource)
     }
 }

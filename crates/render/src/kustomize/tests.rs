@@ -345,3 +345,68 @@ fn a_missing_base_is_one_problem() {
         "#]],
     );
 }
+
+/// Must not happen: a commit of 1 MB that takes gigabytes to render.
+#[test]
+fn generators_and_bases_of_all_kustomizations_share_one_budget() {
+    let large = "x".repeat(1 << 20);
+    let generators = |count: usize| -> String {
+        let entries = (0..count).map(|i| format!("- {{name: m{i}, files: [large]}}\n"));
+        format!("configMapGenerator:\n{}", entries.collect::<String>())
+    };
+    let (two, many) = (generators(2), generators(2000));
+    let files = [
+        ("base/kustomization.yaml", two.as_str()),
+        ("base/large", &large[..100_000]),
+        ("many/kustomization.yaml", &many),
+        ("many/large", &large),
+        ("overlay/kustomization.yaml", "resources: [../base]\n"),
+    ];
+    let mut files: MemoryFiles<'_> = files.iter().map(|(p, text)| (*p, text.as_bytes())).collect();
+    let mut first = Budget::default();
+    assert_eq!(render_within("overlay", &mut files, &mut first).objects.len(), 2);
+    let after = |overlays: usize| Budget::after(std::iter::repeat_n(first.own(), overlays).sum());
+    // About 3 MiB of the 128 are left.
+    let left = (125 << 20) / 200_000;
+    let mut budget = after(left);
+    let problems = render_within("many", &mut files, &mut budget).problems;
+    let [problem] = problems.as_slice() else { panic!("{problems:?}") };
+    assert!(problem.field.starts_with("configMapGenerator["), "{problem}");
+    assert!(problem.message.contains("grow by more than") && budget.is_exceeded(), "{problem}");
+    let next = render_within("overlay", &mut files, &mut Budget::after(budget.total()));
+    assert!(next.objects.is_empty() && next.problems.len() == 1, "{next:?}");
+}
+
+#[test]
+fn a_patch_counts_only_for_the_objects_that_it_changes() {
+    let maps: String =
+        (0..3000).map(|i| MAP.replace(": a}", &format!(": m{i}}}")) + "---\n").collect();
+    let patch = format!("[{{op: add, path: /data, value: {{a: {}}}}}]", "x".repeat(100_000));
+    let top = "resources: [all.yaml]\npatches: [{path: p.yaml, target: {name: m7}}]\n";
+    let files = [("all.yaml", maps.as_str()), ("p.yaml", &patch), ("kustomization.yaml", top)];
+    let mut files: MemoryFiles<'_> = files.iter().map(|(p, text)| (*p, text.as_bytes())).collect();
+    let values = build_values("", &mut files).unwrap();
+    assert_eq!(values.iter().filter(|value| value.get("data").is_some()).count(), 1);
+}
+
+/// Must not happen: a step allocates gigabytes before they are counted.
+#[test]
+fn a_value_is_counted_for_each_field_before_it_is_written() {
+    let long = "x".repeat(500_000);
+    let items = vec!["{image: a}"; 20_000].join(",");
+    let object = format!("{MAP}data: {{a: {long}}}\ncontainers: [{items}]\n");
+    for step in [
+        "replacements: [{source: {kind: ConfigMap, fieldPath: data.a}, targets: [{select: {kind: \
+         ConfigMap}, fieldPaths: ['containers.*.image']}]}]"
+            .to_owned(),
+        format!(
+            "labels: [{{pairs: {{a: {long}}}, fields: [{{path: containers/l, create: true}}]}}]"
+        ),
+        format!("images: [{{name: a, newName: {long}}}]"),
+    ] {
+        let top = format!("resources: [a.yaml]\n{step}\n");
+        let files = [("a.yaml", object.as_bytes()), ("kustomization.yaml", top.as_bytes())];
+        let problems = build_values("", &mut MemoryFiles::from_iter(files)).unwrap_err();
+        assert!(problems[0].message.contains("grow by more than"), "{problems:?}");
+    }
+}

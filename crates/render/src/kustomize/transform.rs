@@ -4,6 +4,7 @@ use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::{
+    budget::{Budget, Size},
     fields::{Image, Label, Replica, Texts},
     paths::{Leaf, visit},
     resource::{Gvk, Resource},
@@ -17,17 +18,20 @@ pub(super) fn namespace(
     set: &mut [Resource],
     namespace: &str,
     specs: &[Spec<'_>],
+    budget: &mut Budget,
 ) -> Result<(), String> {
     for resource in set.iter_mut() {
+        budget.write(namespace)?;
         resource.remember();
         if !resource.is_cluster_scoped() {
             resource.set_namespace(namespace);
         }
         if ["RoleBinding", "ClusterRoleBinding"].contains(&resource.kind()) {
-            default_subjects(&mut resource.value, namespace);
+            default_subjects(&mut resource.value, namespace, budget)?;
         }
         for spec in specs.iter().filter(|spec| spec.path != "metadata/namespace") {
             visit(resource, spec, Some(Leaf::Scalar), &mut |value| {
+                budget.write(namespace)?;
                 *value = namespace.into();
                 Ok(())
             })?;
@@ -37,13 +41,19 @@ pub(super) fn namespace(
 }
 
 /// The service account `default` in a binding is the one of the new namespace.
-fn default_subjects(binding: &mut Value, namespace: &str) {
+fn default_subjects(
+    binding: &mut Value,
+    namespace: &str,
+    budget: &mut Budget,
+) -> Result<(), String> {
     let subjects = binding.get_mut("subjects").and_then(Value::as_array_mut);
     for subject in subjects.into_iter().flatten().filter_map(Value::as_object_mut) {
         if subject.get("name").is_some_and(|name| name == "default") {
+            budget.write(namespace)?;
             subject.insert("namespace".to_owned(), namespace.into());
         }
     }
+    Ok(())
 }
 
 fn distinct(set: &[Resource]) -> Result<(), String> {
@@ -66,6 +76,7 @@ pub(super) fn rename(
     set: &mut [Resource],
     (text, end): (&str, End),
     specs: &[Spec<'_>],
+    budget: &mut Budget,
 ) -> Result<(), String> {
     let longer = |old: &str| match end {
         End::Prefix => format!("{text}{old}"),
@@ -78,6 +89,7 @@ pub(super) fn rename(
         }
         for spec in specs.iter().filter(|spec| spec.gvk.selects(&first)) {
             if spec.path == specs::OWN_NAMES[0].path {
+                budget.write(resource.name())?;
                 resource.remember();
                 let name = longer(resource.name());
                 resource.set_name(&name);
@@ -89,6 +101,7 @@ pub(super) fn rename(
             }
             visit(resource, spec, Some(Leaf::Scalar), &mut |value| {
                 let old = value.as_str().map(str::to_owned).unwrap_or_default();
+                budget.write(text)?;
                 *value = longer(&old).into();
                 Ok(())
             })?;
@@ -121,13 +134,21 @@ pub(super) fn common_label_specs() -> Vec<Spec<'static>> {
 }
 
 /// Adds texts to the maps at the given fields.
-pub(super) fn put(set: &mut [Resource], texts: &Texts, specs: &[Spec<'_>]) -> Result<(), String> {
+pub(super) fn put(
+    set: &mut [Resource],
+    texts: &Texts,
+    specs: &[Spec<'_>],
+    budget: &mut Budget,
+) -> Result<(), String> {
     if texts.is_empty() {
         return Ok(());
     }
+    let bytes = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
+    let size = Size { bytes, values: texts.len() };
     for resource in set.iter_mut() {
         for spec in specs {
             visit(resource, spec, Some(Leaf::Map), &mut |value| {
+                budget.grow(size)?;
                 if value.is_null() {
                     *value = Value::Object(Map::new());
                 }
@@ -170,7 +191,12 @@ pub(super) fn replicas(
 }
 
 /// Changes this image in all containers, and in the other fields in `specs`.
-pub(super) fn image(set: &mut [Resource], image: &Image, specs: &[Spec<'_>]) -> Result<(), String> {
+pub(super) fn image(
+    set: &mut [Resource],
+    image: &Image,
+    specs: &[Spec<'_>],
+    budget: &mut Budget,
+) -> Result<(), String> {
     if !image.tag_suffix.is_empty() {
         let text = "tagSuffix is not supported: versions of kustomize disagree whether it is added \
                     once or twice; write newTag";
@@ -180,23 +206,27 @@ pub(super) fn image(set: &mut [Resource], image: &Image, specs: &[Spec<'_>]) -> 
     let Ok(pattern) = Regex::new(&pattern) else {
         return Err(format!("{:?} is not the name of an image", image.name));
     };
-    let change = |text: &str| pattern.is_match(text).then(|| changed(text, image));
+    // Nothing is changed once the budget is used up, which is reported below.
+    let mut change = |text: &str| {
+        let new = (!budget.is_exceeded() && pattern.is_match(text)).then(|| changed(text, image));
+        new.filter(|new| budget.write(new).is_ok())
+    };
     for resource in set.iter_mut().filter(|r| r.kind() != "CustomResourceDefinition") {
-        containers(&mut resource.value, &change);
+        containers(&mut resource.value, &mut change);
         for spec in specs {
             visit(resource, spec, None, &mut |value| {
-                if let Some(new) = value.as_str().and_then(change) {
+                if let Some(new) = value.as_str().and_then(&mut change) {
                     *value = new.into();
                 }
                 Ok(())
             })?;
         }
     }
-    Ok(())
+    Ok(budget.check()?)
 }
 
 /// Searches every list of containers in a value, since custom objects have them too.
-fn containers(value: &mut Value, change: &dyn Fn(&str) -> Option<String>) {
+fn containers(value: &mut Value, change: &mut dyn FnMut(&str) -> Option<String>) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| containers(item, change)),
         Value::Object(map) => {
@@ -211,10 +241,10 @@ fn containers(value: &mut Value, change: &dyn Fn(&str) -> Option<String>) {
     }
 }
 
-fn images(list: &mut Value, change: &dyn Fn(&str) -> Option<String>) {
+fn images(list: &mut Value, change: &mut dyn FnMut(&str) -> Option<String>) {
     for item in list.as_array_mut().into_iter().flatten() {
         let Some(image) = item.get_mut("image") else { continue };
-        if let Some(new) = image.as_str().and_then(change) {
+        if let Some(new) = image.as_str().and_then(&mut *change) {
             *image = new.into();
         }
     }
