@@ -2,12 +2,12 @@
 //!
 //! A browser shows its user's certificate to a server whichever page sends the request. The other
 //! page cannot read the answer, but a write would have happened, and an open stream would cost the
-//! server memory. Browsers say where a request comes from, and no page can change that; programs do
-//! not send these headers, and are not concerned.
+//! server memory. Browsers say where a request comes from, and no page can change that. Programs do
+//! not send these headers, except that some WebSocket libraries always send an `Origin`.
 
 use axum::{
     extract::Request,
-    http::{HeaderMap, HeaderName, Method, header},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, header},
 };
 
 use super::{Failure, RequestInfo, fairness::Class};
@@ -20,7 +20,7 @@ pub(super) fn refusal(request: &Request) -> Option<Failure> {
     let headers = request.headers();
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = host.or_else(|| request.uri().authority().map(|authority| authority.as_str()));
-    if !is_foreign(headers, host) || !is_risky(request) {
+    if !is_foreign(headers, host) || !is_risky(request) || is_program_socket(headers) {
         return None;
     }
     let origin = headers.get(header::ORIGIN).and_then(|origin| origin.to_str().ok());
@@ -44,6 +44,17 @@ pub fn is_foreign(headers: &HeaderMap, host: Option<&str>) -> bool {
         }
         (None, None) => false,
     }
+}
+
+/// Whether a request opens a WebSocket and has none of the headers that browsers add to one. A page
+/// can neither remove these from a WebSocket nor set `Upgrade` on another request. `Authorization`
+/// proves nothing: `kubectl proxy` adds it to the requests of a browser.
+fn is_program_socket(headers: &HeaderMap) -> bool {
+    let is_browser = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
+    headers.contains_key(header::UPGRADE)
+        && !headers.contains_key(SITE)
+        && !headers.contains_key(header::ACCEPT_LANGUAGE)
+        && !headers.get(header::USER_AGENT).is_some_and(is_browser)
 }
 
 /// Whether a request does something even when nobody reads its answer.
@@ -91,5 +102,18 @@ mod tests {
         let cross = [("sec-fetch-site", "cross-site"), ("upgrade", "websocket")];
         assert!(is_refused("GET", "/mainstay/v1/status", &cross));
         assert!(!is_refused("GET", "/mainstay/v1/status", &cross[..1]), "a link from a chat");
+    }
+
+    #[test]
+    fn websockets_of_programs_may_have_an_origin() {
+        let refused = |name: &str, value: &str| {
+            let headers = [("origin", "http://localhost"), ("upgrade", "websocket"), (name, value)];
+            is_refused("GET", "/api/v1/namespaces/shop/pods/web/log", &headers)
+        };
+        assert!(!refused("sec-websocket-protocol", "binary.k8s.io"));
+        assert!(!refused("user-agent", "e2e.test/v1.37.1"));
+        assert!(refused("user-agent", "Mozilla/5.0 (X11; Linux x86_64)"));
+        assert!(refused("accept-language", "en"), "a browser with another user agent");
+        assert!(refused("sec-fetch-site", "cross-site"));
     }
 }
