@@ -26,12 +26,14 @@
 //! join, and [`deleted_nodes`] which certificates of nodes count no longer.
 
 pub mod deleted_nodes;
+pub mod escalation;
 pub mod join_token;
 mod limits;
 pub mod mutating;
 pub mod network;
 mod pod;
 mod pod_security;
+mod pod_standards;
 mod quota;
 pub mod rbac;
 mod runtime_class;

@@ -246,11 +246,11 @@ fn the_baseline_takes_ordinary_pods_and_no_privileged_ones() {
         "containers": [{"name": "a", "image": "a:1", "ports": [{"containerPort": 80, "hostPort": 80}],
             "securityContext": {"privileged": true, "capabilities": {"add": ["SYS_ADMIN"]}}}],
     });
-    let text = "pods \"p\" is forbidden: violates PodSecurity \"baseline:latest\": host namespaces \
-                (hostPID=true), hostPath volumes (volume \"v\"), hostPort (container \"a\" uses \
-                hostPort 80), privileged (container \"a\" must not set \
-                securityContext.privileged=true), non-default capabilities (container \"a\" must not \
-                include \"SYS_ADMIN\" in securityContext.capabilities.add)";
+    let text = "pods \"p\" is forbidden: violates PodSecurity \"baseline:latest\": non-default \
+                capabilities (container \"a\" must not include \"SYS_ADMIN\" in \
+                securityContext.capabilities.add), host namespaces (hostPID=true), hostPath volumes \
+                (volume \"v\"), hostPort (container \"a\" uses hostPort 80), privileged (container \
+                \"a\" must not set securityContext.privileged=true)";
     assert_eq!(world.admit(pod(bad)).unwrap_err().message, text);
 }
 

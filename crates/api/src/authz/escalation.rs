@@ -6,7 +6,7 @@ use k8s_openapi::api::rbac::v1::{
 };
 use kinds::KindInfo;
 use model::Object;
-use policy::rbac;
+use policy::{escalation, rbac};
 use state::View;
 
 use super::{Action, Target, may};
@@ -31,7 +31,7 @@ pub(crate) fn may_grant(
         // An aggregated role gets the rules of roles that are selected later: only a user with all
         // rights may write it.
         match role.aggregation_rule {
-            Some(_) => missing(view, user, "", &[everything()]),
+            Some(_) => missing(view, user, "", &[escalation::everything()]),
             None => missing(view, user, "", role.rules.as_deref().unwrap_or_default()),
         }
     } else if let Some(role) = object.view::<Role>() {
@@ -85,79 +85,12 @@ fn asks(view: &View, user: &User, verb: &str, plural: &str, namespace: &str, nam
     may(view, &Action { user, verb, target: Target::Resource(&resource, "") })
 }
 
-fn everything() -> PolicyRule {
-    let all = || Some(vec!["*".to_owned()]);
-    PolicyRule {
-        verbs: vec!["*".to_owned()],
-        api_groups: all(),
-        resources: all(),
-        ..PolicyRule::default()
-    }
-}
-
 /// The parts of `rules` that a user lacks: one verb, group, resource and name each.
 fn missing(view: &View, user: &User, namespace: &str, rules: &[PolicyRule]) -> Vec<PolicyRule> {
     if user.is_in(super::MASTERS) {
         return Vec::new();
     }
-    let held = rbac::rules_of(view, user.who(), namespace);
-    let parts = rules.iter().flat_map(parts);
-    parts.filter(|part| !held.iter().any(|rule| covers(rule, part))).collect()
-}
-
-/// The parts of a rule: one verb, group, resource and name each.
-fn parts(rule: &PolicyRule) -> Vec<PolicyRule> {
-    let one = |text: &String| Some(vec![text.clone()]);
-    let list = |list: &Option<Vec<String>>| list.clone().unwrap_or_default();
-    let names = list(&rule.resource_names);
-    let names: Vec<Option<Vec<String>>> =
-        if names.is_empty() { vec![None] } else { names.iter().map(one).collect() };
-    let mut parts = Vec::new();
-    for verb in &rule.verbs {
-        let verbs = vec![verb.clone()];
-        for url in list(&rule.non_resource_urls) {
-            let non_resource_urls = one(&url);
-            parts.push(PolicyRule {
-                verbs: verbs.clone(),
-                non_resource_urls,
-                ..PolicyRule::default()
-            });
-        }
-        for group in list(&rule.api_groups) {
-            for resource in list(&rule.resources) {
-                parts.extend(names.iter().map(|name| PolicyRule {
-                    verbs: verbs.clone(),
-                    api_groups: one(&group),
-                    resources: one(&resource),
-                    resource_names: name.clone(),
-                    non_resource_urls: None,
-                }));
-            }
-        }
-    }
-    parts
-}
-
-/// Whether a rule includes one part.
-fn covers(rule: &PolicyRule, part: &PolicyRule) -> bool {
-    let first = |list: &Option<Vec<String>>| list.as_ref().and_then(|l| l.first()).cloned();
-    let has = |list: &Option<Vec<String>>, wanted: &str| {
-        list.iter().flatten().any(|found| found == "*" || found == wanted)
-    };
-    if !rule.verbs.iter().any(|verb| verb == "*" || Some(verb) == part.verbs.first()) {
-        return false;
-    }
-    if let Some(url) = first(&part.non_resource_urls) {
-        return rbac::covers_path(rule.non_resource_urls.as_deref(), &url);
-    }
-    let (Some(group), Some(resource)) = (first(&part.api_groups), first(&part.resources)) else {
-        return false;
-    };
-    let (resource, sub) = resource.split_once('/').unwrap_or((&resource, ""));
-    let names = rule.resource_names.as_deref().unwrap_or_default();
-    has(&rule.api_groups, &group)
-        && rbac::covers_resource(rule.resources.as_deref(), resource, sub)
-        && (names.is_empty() || first(&part.resource_names).is_some_and(|n| names.contains(&n)))
+    escalation::missing(view, user.who(), namespace, rules)
 }
 
 fn refusal(user: &User, info: &KindInfo, name: &str, missing: &[PolicyRule]) -> Failure {

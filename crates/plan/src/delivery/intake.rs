@@ -136,7 +136,7 @@ pub fn candidate(
     problems.extend(wanted.iter().filter_map(|desired| view.claimed(desired)));
     if name != MAIN_SOURCE {
         let changed = wanted.iter().filter(|desired| differs(view, desired));
-        problems.extend(source_policy::not_allowed(view, source, changed, &deletes));
+        problems.extend(super::source_account::not_allowed(view, source, changed, &deletes));
     }
     let mut warnings = manifests.warnings();
     warnings.extend(pruning.warnings);

@@ -21,6 +21,7 @@ pub mod rollback;
 pub mod rollback_preview;
 pub mod side_effects;
 pub mod signatures;
+mod source_account;
 pub mod source_order;
 pub mod source_policy;
 pub mod units;

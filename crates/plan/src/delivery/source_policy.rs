@@ -13,12 +13,10 @@ use kinds::{
     GitSourceStatus,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, ObjectError, Problem, Timestamp};
-use policy::rbac::{self, ResourceRequest, What, Who};
+use policy::rbac;
 use render::Manifests;
 use smol_str::SmolStr;
-use state::{
-    Change, Command, DesiredObject, Expect, MAIN_SOURCE, NewEvent, Op, Origin, Part, View,
-};
+use state::{Change, Command, Expect, MAIN_SOURCE, NewEvent, Op, Part, View};
 
 use super::{freeze, source_order, units};
 use crate::{Controller, Inputs, Plan, batch::Batch, condition, delivery::candidate::Candidate};
@@ -121,72 +119,6 @@ pub(super) fn trespasses(
         return own.into_iter().chain(taken).collect();
     }
     manifests.keys().filter_map(|key| problem(key, forbidden(name, spec, key)?)).collect()
-}
-
-/// The problems of changes that the service account of the source may not make.
-pub(super) fn not_allowed<'a>(
-    view: &View,
-    spec: &GitSourceSpec,
-    changed: impl Iterator<Item = &'a DesiredObject>,
-    deletes: &[Key],
-) -> Vec<Problem> {
-    let named = spec.service_account.as_deref().and_then(|named| named.split_once('/'));
-    let Some((namespace, name)) = named else { return Vec::new() };
-    let account = Account::new(namespace, name);
-    let of_change = |desired: &DesiredObject| {
-        let Origin { file, line, .. } = &desired.origin;
-        let verb = match view.object(desired.object.key()) {
-            Some(_) => "update",
-            None => "create",
-        };
-        let message = account.refusal(view, verb, desired.object.key())?;
-        Some(Problem { file: file.clone(), line: *line, message, ..Problem::default() })
-    };
-    let of_deletion = |key: &Key| {
-        let message = account.refusal(view, "delete", key)?;
-        Some(Problem { message, ..Problem::default() })
-    };
-    changed.filter_map(of_change).chain(deletes.iter().filter_map(of_deletion)).collect()
-}
-
-/// A service account, in the form that roles and bindings are checked against.
-struct Account {
-    name: String,
-    groups: [String; 3],
-}
-
-impl Account {
-    fn new(namespace: &str, name: &str) -> Self {
-        let groups = [
-            "system:serviceaccounts".to_owned(),
-            format!("system:serviceaccounts:{namespace}"),
-            "system:authenticated".to_owned(),
-        ];
-        Self { name: format!("system:serviceaccount:{namespace}:{name}"), groups }
-    }
-
-    /// The reason why the account may not use a verb on an object; `None` when it may.
-    fn refusal(&self, view: &View, verb: &str, key: &Key) -> Option<String> {
-        let info = view.kinds().lookup(&key.kind)?;
-        let more = match key.kind.kind.as_str() {
-            _ if verb == "delete" || info.group != "rbac.authorization.k8s.io" => None,
-            "Role" | "ClusterRole" => Some("escalate"),
-            _ => Some("bind"),
-        };
-        let who = Who { name: &self.name, groups: &self.groups };
-        let may_not = |verb: &&str| {
-            let request = ResourceRequest {
-                group: &info.group,
-                resource: &info.plural,
-                namespace: &key.namespace,
-                name: &key.name,
-                ..ResourceRequest::default()
-            };
-            !rbac::may(view, who, verb, What::Resource(request))
-        };
-        let verb = [verb].into_iter().chain(more).find(may_not)?;
-        Some(format!("{} may not {verb} {key}: bind it to a role that may", self.name))
-    }
 }
 
 /// The reason why a source may not hold an object.

@@ -168,7 +168,8 @@ fn a_source_does_what_its_service_account_may() {
         "url": "https://example.org/team.git", "serviceAccount": "team/deployer",
     }));
     let role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: Role\n\
-                metadata: {name: r, namespace: team}\n";
+                metadata: {name: r, namespace: team}\n\
+                rules: [{apiGroups: [''], resources: [secrets], verbs: [get]}]\n";
     let files = [("a.yaml", MAP), ("r.yaml", role)];
     let refused = problems(&candidate(&world, "team", 'b', &files));
     expect![[r#"
@@ -190,7 +191,7 @@ fn a_source_does_what_its_service_account_may() {
     }));
     let refused = problems(&candidate(&world, "team", 'b', &files));
     expect![[r#"
-        r.yaml:1: system:serviceaccount:team:deployer may not escalate Role team/r: bind it to a role that may
+        r.yaml:1: system:serviceaccount:team:deployer may not escalate Role team/r, which grants rights that the account lacks: grant fewer
     "#]]
     .assert_eq(&refused);
     let first =
@@ -201,6 +202,41 @@ fn a_source_does_what_its_service_account_may() {
         system:serviceaccount:team:deployer may not delete ConfigMap team/more: bind it to a role that may
     "#]]
     .assert_eq(&problems(&next));
+}
+
+#[test]
+fn a_source_grants_only_what_its_service_account_has() {
+    const RBAC: &str = "rbac.authorization.k8s.io";
+    let mut world = world(json!({
+        "url": "https://example.org/team.git", "serviceAccount": "team/deployer",
+    }));
+    let object = |kind: &str, name: &str, mut value: serde_json::Value| {
+        value["apiVersion"] = format!("{RBAC}/v1").into();
+        value["kind"] = kind.into();
+        value["metadata"] = json!({ "name": name, "namespace": "team" });
+        value
+    };
+    let role = |name: &str, verbs: &[&str], resources: &[&str]| {
+        let rule = json!({ "apiGroups": ["", RBAC], "verbs": verbs, "resources": resources });
+        object("Role", name, json!({ "rules": [rule] }))
+    };
+    let binding = |name: &str, role: &str| {
+        let subject = json!({ "kind": "ServiceAccount", "name": "deployer", "namespace": "team" });
+        let role = json!({ "apiGroup": RBAC, "kind": "Role", "name": role });
+        object("RoleBinding", name, json!({ "roleRef": role, "subjects": [subject] }))
+    };
+    world.put(role("deployer", &["create"], &["roles", "rolebindings", "pods"]));
+    world.put(role("root", &["*"], &["*"]));
+    world.put(binding("deployer", "deployer"));
+    let refused = |role_name: &str| {
+        let own = role("own", &["create"], &["pods"]).to_string();
+        let bound = binding("b", role_name).to_string();
+        problems(&candidate(&world, "team", 'b', &[("r.yaml", &own), ("b.yaml", &bound)]))
+    };
+    assert_eq!(refused("own"), "");
+    assert_eq!(refused("deployer"), "");
+    assert!(refused("root").contains("may not bind Role team/root, which grants rights"));
+    assert!(refused("later").contains("may not bind Role team/later, which does not exist"));
 }
 
 #[test]
