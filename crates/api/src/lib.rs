@@ -50,6 +50,7 @@ mod negotiate;
 mod openapi;
 mod patch;
 mod protobuf;
+mod query;
 mod request;
 mod resources;
 mod reviews;
@@ -240,6 +241,11 @@ pub trait Backend: WebhookCaller + 'static {
     /// cannot be opened here, is returned as it is.
     fn opened(&self, object: &Object) -> Object {
         object.clone()
+    }
+
+    /// Whether the data key of a sealed object is not bound to the object's namespace.
+    fn needs_resealing(&self, _object: &Object) -> bool {
+        false
     }
 
     /// The recipients for values that this server must be able to open: `age1…`.

@@ -3,6 +3,8 @@
 
 use axum::http::Request;
 
+use crate::query::{Query, percent_decoded};
+
 /// The attributes of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestInfo {
@@ -32,6 +34,16 @@ pub struct ResourceInfo {
     pub namespace: String,
     /// Empty for collections.
     pub name: String,
+}
+
+/// Groups whose resources are not stored; they have routes of their own.
+const OF_OTHERS: [&str; 3] = ["authentication.k8s.io", "authorization.k8s.io", "metrics.k8s.io"];
+
+impl ResourceInfo {
+    /// Whether the objects of the resource's group are stored.
+    pub(crate) fn is_stored(&self) -> bool {
+        !OF_OTHERS.contains(&self.group.as_str())
+    }
 }
 
 /// Subresources of a namespace; any other word at their place is a resource in that namespace.
@@ -143,10 +155,8 @@ fn verb(method: &str, resource: &ResourceInfo, query: &str, old_watch: bool) -> 
     }
 }
 
-/// `watch=true` or `watch=1`, as Go's ParseBool reads it.
 fn asks_to_watch(query: &str) -> bool {
-    let value = query.split('&').find_map(|pair| pair.strip_prefix("watch="));
-    matches!(value, Some("1" | "t" | "T" | "true" | "TRUE" | "True"))
+    Query::parse(query).flag("watch").unwrap_or_default()
 }
 
 fn plain_verb(method: &str) -> &'static str {
@@ -164,23 +174,7 @@ fn plain_verb(method: &str) -> &'static str {
 
 /// A part of a path, percent-decoded; `None` when it is not UTF-8.
 pub(crate) fn decoded(part: &str) -> Option<String> {
-    let bytes = part.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while let Some(&byte) = bytes.get(at) {
-        let hex = part.get(at + 1..at + 3).filter(|_| byte == b'%');
-        match hex.and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
-            Some(value) => {
-                out.push(value);
-                at += 3;
-            }
-            None => {
-                out.push(byte);
-                at += 1;
-            }
-        }
-    }
-    String::from_utf8(out).ok()
+    String::from_utf8(percent_decoded(part)).ok()
 }
 
 #[cfg(test)]

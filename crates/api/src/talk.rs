@@ -190,7 +190,10 @@ async fn check(State(api): State<Api>) -> Json<Vec<CheckLine>> {
 }
 
 async fn security(State(api): State<Api>) -> Json<Vec<SecurityLine>> {
-    Json(report::security(&api.view(), api.backend.audit().is_on()))
+    let view = api.view();
+    let mut lines = report::security(&view, api.backend.audit().is_on());
+    lines.extend(report::tenant_security(&view, &|object| api.backend.needs_resealing(object)));
+    Json(lines)
 }
 
 /// The longest time to wait; the answer comes earlier when the outcome is known.

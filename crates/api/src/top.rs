@@ -28,7 +28,7 @@ use model::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Api, Backend, Failure, failure::Details, resources::Query};
+use super::{Api, Backend, Failure, failure::Details, query::Query};
 
 /// The group and version.
 const GROUP: &str = "metrics.k8s.io";
@@ -119,7 +119,7 @@ struct Selection {
 
 impl Selection {
     fn of(uri: &Uri) -> Result<Self, Failure> {
-        let query = Query::of(uri)?;
+        let query = Query::of(uri);
         let labels = query.get("labelSelector").unwrap_or_default();
         let labels = Selector::parse(labels).map_err(|e| Failure::bad_request(e.to_string()))?;
         let mut fields = Vec::new();

@@ -100,6 +100,11 @@ impl SealedFile {
         !self.only_encrypted && self.seals.iter().all(bound)
     }
 
+    /// The namespaces of the objects with sealed values; the empty name stands for a missing one.
+    pub fn namespaces(&self) -> BTreeSet<String> {
+        self.seals().map(|(_, namespace)| namespace.unwrap_or_default()).collect()
+    }
+
     /// The seals of the objects, each with the namespace to which it is bound.
     pub(super) fn seals(&self) -> impl Iterator<Item = (&str, Option<String>)> {
         self.seals.iter().map(|text| {

@@ -70,7 +70,7 @@ pub use overview::{Overview, overview};
 pub use plan_text::{NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable};
 pub use rebalance::{MoveLine, ObstacleLine, RebalanceReport};
 pub use samples::{Sample, Spread, samples};
-pub use security::{SecurityLine, security};
+pub use security::{SecurityLine, security, tenant_security};
 pub use steps::{CommitStep, StepState};
 pub use tree::{TreeNode, TreeReport, tree, tree_text};
 pub use unhealthy::HealthLine;

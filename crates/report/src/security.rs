@@ -159,6 +159,40 @@ fn is_sealed(object: &Object) -> bool {
     object.annotation(Seal::NAME).is_some()
 }
 
+/// What the teams of other sources could reach beyond their namespaces. `needs_resealing` says
+/// whether the data key of a sealed object is not bound to its namespace.
+pub fn tenant_security(
+    view: &View,
+    needs_resealing: &dyn Fn(&Object) -> bool,
+) -> Vec<SecurityLine> {
+    [unlimited_sources(view), unbound_seals(view, needs_resealing)].into_iter().flatten().collect()
+}
+
+/// Sources that may bind any role, although they are limited to some namespaces.
+fn unlimited_sources(view: &View) -> Option<SecurityLine> {
+    let sources = view.list::<GitSource>(None).filter(|(_, source)| {
+        let spec = &source.spec;
+        let may_bind = spec.kinds.is_empty() || spec.kinds.iter().any(|k| k.contains("Role"));
+        let is_limited = !spec.namespaces.is_empty() && source.parent().is_none();
+        is_limited && may_bind && spec.service_account.is_none()
+    });
+    let names = named(sources.map(|(object, _)| object.key().name.to_string()).collect())?;
+    let open =
+        format!("whoever may push to the sources {names} can bind any role in their namespaces");
+    Some(SecurityLine::new("", open, "set spec.serviceAccount of each (docs/sources.md)"))
+}
+
+fn unbound_seals(view: &View, needs_resealing: &dyn Fn(&Object) -> bool) -> Option<SecurityLine> {
+    let files = view.origins().filter_map(|(key, origin)| {
+        let object = view.object(key).filter(|object| is_sealed(object))?;
+        needs_resealing(object).then(|| origin.location())
+    });
+    let names = named(files.collect())?;
+    let open = format!("another source could copy and open the sealed values of {names}");
+    let close = "change the values, and seal them with `mainstay seal`, one namespace to a file";
+    Some(SecurityLine::new("", open, close))
+}
+
 /// Secrets that stand in plain in a repository.
 fn readable_secrets(view: &View) -> Option<SecurityLine> {
     let has_data = |secret: &Secret| secret.data.as_ref().is_some_and(|data| !data.is_empty());
@@ -353,6 +387,20 @@ mod tests {
             5.1.5 pods that name no account have roles by ClusterRoleBinding any
                 bind an account of their own for the pods that need it
         "#]].assert_eq(&shown(&cluster, false));
+    }
+
+    #[test]
+    fn a_limited_source_without_an_account_is_named() {
+        let mut cluster = Cluster::web();
+        for (name, account) in [("open", None), ("closed", Some("shop/ci"))] {
+            let url = "https://example.org/team.git";
+            let spec = json!({ "url": url, "namespaces": ["shop"], "serviceAccount": account });
+            let mut source = GitSource::named(name);
+            source.spec = serde_json::from_value(spec).unwrap();
+            cluster.put(&Object::of(&source).unwrap().value());
+        }
+        let lines = tenant_security(cluster.state.view(), &|_| true);
+        assert!(lines.len() == 1 && lines[0].open.contains("the sources open can"), "{lines:?}");
     }
 
     /// Must not happen: a cluster that did all that is asked for is still called open.

@@ -14,6 +14,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256, Sha512};
 
 use super::{
+    binding::{self, Binding},
     cipher::{DataKey, KEY_BYTES},
     controller::{self, ControllerKey},
 };
@@ -120,8 +121,8 @@ impl Keyring {
     }
 
     /// The same keys, for sources of people who are trusted with some namespaces only. These
-    /// sources may open only files that name their own namespace and whose checksum proves this: a
-    /// person could have copied any other sealed value from another repository.
+    /// sources may open only files that name their own namespace and were not sealed for another
+    /// one: a person could have copied any other sealed value from another repository.
     #[must_use]
     pub fn for_guests(&self) -> Self {
         let (identities, recipients) = (self.identities.clone(), self.recipients.clone());
@@ -246,10 +247,27 @@ impl Keyring {
                            documents, and not mac_only_encrypted: seal it again so";
             return vec![problem(file.line, "sops", message.to_owned())];
         }
+        let namespaces = file.namespaces();
+        let namespaces = namespaces.iter().map(String::as_str).collect();
         match self.data_key(&file.age) {
+            Ok(key) if self.bound_only && binding::of(&key, &namespaces) == Binding::Other => {
+                let message = "this file was sealed for another namespace: write the namespace \
+                               into the plain manifest, and seal that with `mainstay seal`";
+                vec![problem(file.line, "sops", message.to_owned())]
+            }
             Ok(key) => prove(&key, file, &problem),
             Err(why) => vec![problem(file.line, "sops.age", why.to_string())],
         }
+    }
+
+    /// Whether another team could have the values of an object opened in its own namespace, because
+    /// their data key is not bound to this namespace alone. False when no key here opens them.
+    pub fn needs_resealing(&self, object: &Object) -> bool {
+        let Some(seal) = Seal::of(object).filter(|seal| seal.controller.is_none()) else {
+            return false;
+        };
+        let namespaces = [seal.namespace.as_deref().unwrap_or_default()].into();
+        self.data_key(&seal.age).is_ok_and(|key| binding::of(&key, &namespaces) != Binding::Same)
     }
 
     pub(super) fn data_key(&self, wrapped: &[WrappedKey]) -> Result<DataKey, UnsealError> {

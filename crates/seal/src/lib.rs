@@ -12,6 +12,7 @@
 //! error or a log.
 
 mod archive;
+mod binding;
 mod cipher;
 mod controller;
 mod keyring;

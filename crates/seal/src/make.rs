@@ -1,7 +1,10 @@
 //! Seals a plain manifest: only the values that must be encrypted change, and each document gets a
 //! `sops` block at its end.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use age_format::x25519;
 use model::WrappedKey;
@@ -11,7 +14,8 @@ use render::{
 };
 
 use super::{
-    cipher::{DataKey, KEY_BYTES},
+    binding::{self, SECRET_BYTES},
+    cipher::DataKey,
     keyring::Sum,
 };
 
@@ -56,13 +60,23 @@ pub fn seal(text: &str, order: &Order<'_>) -> Result<String, Fault> {
     if is_sealed(text.as_bytes()) {
         return Err(fault("it is sealed already: `sops` opens it to be changed"));
     }
-    let lock = Lock { key: DataKey(rand::random::<[u8; KEY_BYTES]>()), closed: BTreeMap::new() };
+    let leaves = leaves_of(text, order.rule).map_err(|why| fault(&why))?;
+    let key = binding::key_for(&rand::random::<[u8; SECRET_BYTES]>(), &namespaces(&leaves));
+    let lock = Lock { key, closed: BTreeMap::new() };
     let age = wrapped(&lock.key, order.recipients)?;
     let block = |mac: &str, in_flow: bool| match in_flow {
         true => format!("\"sops\":{}", block_json(order, &age, mac)),
         false => block_yaml(order, &age, mac),
     };
     locked(text, order, &lock, &block)
+}
+
+/// The namespaces of the documents with sealed values; the empty name stands for a missing one.
+fn namespaces(leaves: &[Leaf]) -> BTreeSet<&str> {
+    let named = leaves.iter().filter(|leaf| leaf.path == ["metadata", "namespace"]);
+    let named: BTreeMap<usize, &str> = named.map(|l| (l.document, l.text.as_str())).collect();
+    let sealed = leaves.iter().filter(|leaf| leaf.is_sealed);
+    sealed.map(|leaf| named.get(&leaf.document).copied().unwrap_or_default()).collect()
 }
 
 /// The key for the values of a file.

@@ -556,3 +556,37 @@ fn a_new_key_is_one_that_age_reads() {
     assert_eq!(opened(&sealed, &keyring).1, []);
     assert_eq!(opened(&sealed, &keys("key.txt")).1.len(), 2);
 }
+
+/// Must not happen: a team moves the end of a namespace into another field, which keeps the
+/// checksum, and reads the Secret in its own namespace.
+#[test]
+fn a_file_that_is_sealed_here_opens_for_guests_only_in_its_namespace() {
+    let (keyring, rule) = (keys("key.txt"), Rule::usual());
+    let guests = keyring.for_guests();
+    let sealed = |metadata: &str| {
+        let plain =
+            format!("apiVersion: v1\nkind: Secret\nmetadata: {metadata}\nstringData:\n  a: b\n");
+        seal(&plain, &order(keyring.recipients(), &rule)).unwrap()
+    };
+    for (own, forged) in [
+        (
+            "{name: pay, namespace: shop-prod}",
+            "{name: pay, namespace: shop, annotations: {a: -prod}}",
+        ),
+        ("{name: payshop}", "{name: pay, namespace: shop}"),
+    ] {
+        let file =
+            render_file("a.yaml", sealed(own).replace(own, forged).as_bytes()).sealed.remove(0);
+        assert_eq!(keyring.prove(&file), [], "the checksum does not notice {forged}");
+        assert!(lines(&guests.prove(&file)).contains("sealed for another namespace"), "{forged}");
+    }
+    let own = sealed("{name: pay, namespace: shop}");
+    let edited = keyring.open_text("a.yaml", &own).unwrap();
+    let edited = edited.seal("a.yaml", &edited.text, "2026-12-21T04:30:00Z").unwrap();
+    let needs_resealing = |text: &str| {
+        assert_eq!(opened(text, &guests).1, []);
+        keyring.needs_resealing(&render_file("a.yaml", text.as_bytes()).objects[0].object)
+    };
+    assert!(!needs_resealing(&own) && !needs_resealing(&edited));
+    assert!(needs_resealing(&fixture("secret.yaml")), "SOPS binds no key");
+}

@@ -336,6 +336,10 @@ impl api::Backend for Backend {
         self.opener.open(object)
     }
 
+    fn needs_resealing(&self, object: &Object) -> bool {
+        self.opener.keyring().needs_resealing(object)
+    }
+
     fn recipients(&self) -> Vec<String> {
         self.opener.recipients()
     }

@@ -24,6 +24,7 @@ use super::{
     Api, Failure, RequestInfo, ResourceInfo, User,
     caller::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, unauthorized},
     failure::{Details, qualified},
+    query::{Query, required_value},
 };
 
 /// The group whose members may do everything, as in Kubernetes.
@@ -45,7 +46,7 @@ pub(super) struct Action<'a> {
 pub(super) enum Target<'a> {
     /// A path that is not a resource.
     Path(&'a str),
-    /// A resource, and the raw query that narrows a list of it.
+    /// A resource, and the field selector that narrows a list of it.
     Resource(&'a ResourceInfo, &'a str),
 }
 
@@ -76,7 +77,7 @@ pub(super) async fn authorize<F: Future<Output = Response>>(
     let allowed = match request.extensions().get::<User>() {
         Some(user) => judge(&view, user, info, query).map(|()| {
             let is_asked = api.audit.level().is_some();
-            if is_asked { reason(&view, user, info) } else { String::new() }
+            if is_asked { reason(&view, user, info, query) } else { String::new() }
         }),
         None => Err(unauthorized()),
     };
@@ -92,8 +93,9 @@ pub(super) async fn authorize<F: Future<Output = Response>>(
 
 /// The binding and the role that allow an action, in Kubernetes' words; empty when the action needs
 /// no binding.
-fn reason(view: &View, user: &User, info: &RequestInfo) -> String {
-    let resource = info.resource.clone().map(decode).and_then(Result::ok);
+fn reason(view: &View, user: &User, info: &RequestInfo, query: &str) -> String {
+    let query = Query::parse(query);
+    let resource = info.resource.as_ref().and_then(|raw| requested(raw, info.verb, &query).ok());
     let target = match &resource {
         Some(resource) => Target::Resource(resource, ""),
         None => Target::Path(&info.path),
@@ -109,6 +111,17 @@ pub(super) fn decode(mut resource: ResourceInfo) -> Result<ResourceInfo, Failure
     for part in [&mut resource.name, &mut resource.namespace] {
         let text = crate::request::decoded(part);
         *part = text.ok_or_else(|| Failure::bad_request("the path is not UTF-8"))?;
+    }
+    Ok(resource)
+}
+
+/// The resource that a request reaches. A list or watch that selects one name reaches only that
+/// object, so a rule with `resourceNames` can allow it.
+fn requested(raw: &ResourceInfo, verb: &str, query: &Query) -> Result<ResourceInfo, Failure> {
+    let mut resource = decode(raw.clone())?;
+    if matches!(verb, "list" | "watch") && resource.name.is_empty() && resource.is_stored() {
+        let name = required_value(query.field_selector(), "metadata.name");
+        resource.name = name.unwrap_or_default().to_owned();
     }
     Ok(resource)
 }
@@ -135,8 +148,10 @@ pub(super) fn judge(
         let no = || Failure::forbidden(text).with(Details::default());
         return if is_open(&info.path) || may(view, &action) { Ok(()) } else { Err(no()) };
     };
-    let resource = decode(raw.clone())?;
-    let action = Action { user, verb: info.verb, target: Target::Resource(&resource, query) };
+    let query = Query::parse(query);
+    let resource = requested(raw, info.verb, &query)?;
+    let target = Target::Resource(&resource, query.field_selector());
+    let action = Action { user, verb: info.verb, target };
     if may(view, &action) { Ok(()) } else { Err(refusal(user, info.verb, &resource)) }
 }
 

@@ -9,7 +9,7 @@ use model::NodeName;
 use state::View;
 
 use super::{Action, Target};
-use crate::ResourceInfo;
+use crate::{ResourceInfo, query::required_value};
 
 const READ: [&str; 3] = ["get", "list", "watch"];
 
@@ -25,7 +25,7 @@ const PUBLIC: [(&str, &str); 6] = [
 
 /// Whether an action is part of a node's work; false for users that are not nodes.
 pub(super) fn may(view: &View, action: &Action<'_>) -> bool {
-    let (Some(node), Target::Resource(info, query)) = (action.user.node(), action.target) else {
+    let (Some(node), Target::Resource(info, fields)) = (action.user.node(), action.target) else {
         return false;
     };
     let group = info.group.as_str();
@@ -34,7 +34,7 @@ pub(super) fn may(view: &View, action: &Action<'_>) -> bool {
             true
         }
         ("", "nodes", sub) => writes_itself(action.verb, info, sub, node),
-        ("", "pods", sub) => pods(view, action.verb, info, sub, query, node),
+        ("", "pods", sub) => pods(view, action.verb, info, sub, fields, node),
         ("", "secrets" | "configmaps" | "persistentvolumeclaims", "") => {
             READ.contains(&action.verb) && is_needed(view, info, node)
         }
@@ -80,28 +80,18 @@ fn writes_itself(verb: &str, info: &ResourceInfo, sub: &str, node: &str) -> bool
     }
 }
 
-fn pods(view: &View, verb: &str, info: &ResourceInfo, sub: &str, query: &str, node: &str) -> bool {
+fn pods(view: &View, verb: &str, info: &ResourceInfo, sub: &str, fields: &str, node: &str) -> bool {
     let is_own = || {
         let pod = view.get::<Pod>(&info.namespace, &info.name);
         pod.and_then(|pod| pod.spec.as_ref()?.node_name.as_deref()) == Some(node)
     };
     match (verb, sub) {
-        ("list" | "watch", "") => narrows_to(query, node),
+        ("list" | "watch", "") => required_value(fields, "spec.nodeName") == Some(node),
         ("get" | "delete", "")
         | ("get" | "update" | "patch", "status")
         | ("create", "eviction") => is_own(),
         _ => false,
     }
-}
-
-/// Whether a query asks for the pods of one node alone.
-fn narrows_to(query: &str, node: &str) -> bool {
-    let field = query.split('&').find_map(|pair| pair.strip_prefix("fieldSelector="));
-    let Some(field) = field.and_then(crate::request::decoded) else { return false };
-    field.split(',').any(|term| {
-        let name = term.strip_prefix("spec.nodeName").map(|rest| rest.trim_start_matches('='));
-        name == Some(node)
-    })
 }
 
 /// Whether a pod of the node names this object.

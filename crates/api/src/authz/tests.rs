@@ -83,6 +83,8 @@ fn a_rule_grants_what_it_names_and_nothing_beside() {
         (&jane, "GET", "/api/v1/namespaces/demo/pods/web/log"),
         (&jane, "PUT", "/apis/apps/v1/namespaces/demo/deployments/web/scale"),
         (&jane, "DELETE", "/api/v1/namespaces/demo/configmaps/a"),
+        (&jane, "GET", "/api/v1/namespaces/demo/configmaps?fieldSelector=metadata.name%3Da"),
+        (&jane, "GET", "/api/v1/namespaces/demo/configmaps?watch=1&fieldSelector=metadata.name=a"),
         (&op, "GET", "/api/v1/pods"),
         (&op, "GET", "/metrics"),
         (&op, "GET", "/mainstay/v1/status"),
@@ -99,6 +101,10 @@ fn a_rule_grants_what_it_names_and_nothing_beside() {
         (&jane, "POST", "/api/v1/namespaces/demo/pods/web/exec"),
         (&jane, "PUT", "/apis/apps/v1/namespaces/demo/deployments/web"),
         (&jane, "GET", "/api/v1/namespaces/demo/configmaps"),
+        (&jane, "GET", "/api/v1/namespaces/demo/configmaps?fieldSelector=metadata.name=b"),
+        (&jane, "GET", "/api/v1/namespaces/demo/configmaps?fieldSelector=metadata.name!=a"),
+        (&jane, "DELETE", "/api/v1/namespaces/demo/configmaps?fieldSelector=metadata.name=a"),
+        (&jane, "GET", "/api/v1/namespaces/demo/pods?w%61tch=1"),
         (&jane, "DELETE", "/api/v1/namespaces/demo/configmaps/%62"),
         (&jane, "GET", "/metrics"),
         (&op, "POST", "/mainstay/v1/rollback"),
@@ -180,6 +186,11 @@ fn a_node_reads_what_its_own_pods_need_and_writes_itself() {
         ("PATCH", "/api/v1/nodes/n2/status"),
         ("GET", "/api/v1/pods"),
         ("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3Dn2"),
+        // The handler takes the first selector, however its name is spelled.
+        ("GET", "/api/v1/pods?field%53elector=&fieldSelector=spec.nodeName%3Dn1"),
+        ("GET", "/api/v1/pods?fieldSelector&fieldSelector=spec.nodeName%3Dn1"),
+        ("GET", "/api/v1/pods?fieldSelector=spec.nodeName!%3Dn1"),
+        ("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3D%3D%3Dn1"),
         ("GET", "/api/v1/namespaces/demo/secrets"),
         ("PUT", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n2"),
         ("GET", "/mainstay/v1/status"),
@@ -257,7 +268,7 @@ fn what_is_allowed_says_by_which_binding() {
         binding("a", "some", "read", account),
     ]);
     let of =
-        |user: &User, path: &str| reason(state.view(), user, &RequestInfo::of("GET", path, ""));
+        |user: &User, path: &str| reason(state.view(), user, &RequestInfo::of("GET", path, ""), "");
     let path = "/api/v1/namespaces/a/pods/p";
     assert_eq!(
         of(&known("jane", &[]), path),

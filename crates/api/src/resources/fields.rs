@@ -7,7 +7,7 @@ use model::Object;
 use serde_json::Value;
 use smol_str::SmolStr;
 
-use super::super::Failure;
+use crate::{Failure, query::Term};
 
 /// Requirements on fields, all of which must hold.
 #[derive(Clone, Debug, Default)]
@@ -87,12 +87,7 @@ fn requirement(
     whole: &str,
     part: &str,
 ) -> Result<Requirement, Failure> {
-    let split = part
-        .split_once("!=")
-        .map(|(field, value)| (field, value, false))
-        .or_else(|| part.split_once("==").map(|(field, value)| (field, value, true)))
-        .or_else(|| part.split_once('=').map(|(field, value)| (field, value, true)));
-    let Some((field, value, equal)) = split else {
+    let Some(Term { field, value, equal }) = Term::parse(part) else {
         let text = format!("invalid selector: '{whole}'; can't understand '{part}'");
         return Err(Failure::bad_request(text));
     };

@@ -70,17 +70,13 @@ use smol_str::SmolStr;
 use state::View;
 
 pub use commit::{Draft, NO_KEY, WriteRequest};
-pub(crate) use options::Query;
 pub(crate) use watch::Lines;
 pub use write_path::Writes;
 
 use super::{
     Api, BODY_BYTES_MAX, Failure, RequestInfo, ResourceInfo, User, audit::Record,
-    caller::unauthorized, discovery, request::decoded, streams,
+    caller::unauthorized, discovery, query::Query, request::decoded, streams,
 };
-
-/// Groups whose resources are not stored; they have routes of their own.
-const OF_OTHERS: [&str; 3] = ["authentication.k8s.io", "authorization.k8s.io", "metrics.k8s.io"];
 
 /// A request for a resource, with its parts read.
 pub(crate) struct Ask {
@@ -133,7 +129,7 @@ impl Ask {
 /// Whether a request is for a resource that [`serve`] answers.
 pub(crate) fn is_stored(info: &RequestInfo) -> bool {
     let resource = info.resource.as_ref().filter(|_| info.path.starts_with("/api"));
-    resource.is_some_and(|of| !OF_OTHERS.contains(&of.group.as_str()))
+    resource.is_some_and(ResourceInfo::is_stored)
 }
 
 /// Answers a request for a resource.
@@ -146,7 +142,7 @@ pub(crate) async fn serve(api: &Api, request: Request) -> Response {
 }
 
 async fn answer(api: &Api, parts: Parts, body: Body) -> Result<Response, Failure> {
-    let query = Query::of(&parts.uri)?;
+    let query = Query::of(&parts.uri);
     let request = parts.extensions.get::<Arc<RequestInfo>>().cloned();
     let request = request.ok_or_else(unauthorized)?;
     let Some(mut resource) = request.resource.clone() else { return Ok(discovery::no_page()) };

@@ -1,42 +1,11 @@
 //! The options of lists, watches and writes, from the query.
 
-use axum::{
-    extract,
-    http::{HeaderMap, StatusCode, Uri, header},
-};
+use axum::http::{HeaderMap, StatusCode, header};
 use kinds::{FieldError, Reason, Strictness};
 use model::{Revision, Selector};
 
 use super::{super::Failure, Ask, fields::Fields};
-
-/// The pairs of a query, decoded.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Query(Vec<(String, String)>);
-
-impl Query {
-    /// Reads a query.
-    pub(crate) fn of(uri: &Uri) -> Result<Self, Failure> {
-        let read = extract::Query::<Vec<(String, String)>>::try_from_uri(uri);
-        read.map(|query| Self(query.0)).map_err(|e| Failure::bad_request(e.to_string()))
-    }
-
-    /// The value of a parameter; an empty value counts as absent.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        let found = self.0.iter().find(|(found, _)| found == name);
-        found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
-    }
-
-    /// All values of a parameter.
-    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(found, _)| found == name).map(|(_, value)| value.as_str())
-    }
-
-    /// A Boolean parameter, as Go reads it; a name without a value means true.
-    pub(crate) fn flag(&self, name: &str) -> Option<bool> {
-        let (_, value) = self.0.iter().find(|(found, _)| found == name)?;
-        Some(matches!(value.as_str(), "" | "1" | "t" | "T" | "true" | "TRUE" | "True"))
-    }
-}
+use crate::query::Query;
 
 /// The state that a reader asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +70,7 @@ impl Filter {
         let query = &ask.query;
         let labels = query.get("labelSelector").unwrap_or_default();
         let labels = Selector::parse(labels).map_err(|e| Failure::bad_request(e.to_string()))?;
-        let fields = query.get("fieldSelector").unwrap_or_default();
+        let fields = query.field_selector();
         let fields = Fields::parse(&ask.info, &ask.api_version, fields)?;
         Ok(Self { labels, fields })
     }

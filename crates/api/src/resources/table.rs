@@ -5,11 +5,9 @@ use kinds::table;
 use model::{Object, Timestamp};
 use serde_json::Value;
 
-use super::{
-    answer::{self, Shape},
-    options::Query,
-};
+use super::answer::{self, Shape};
 use crate::Failure;
+use crate::query::Query;
 
 /// The object that a row carries beside its cells.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
