@@ -1,12 +1,20 @@
 //! Removes the defaults of Kubernetes from new parts of an object.
 
+use k8s_openapi::api::networking::v1::Ingress;
 use kinds::{Kinds, Strictness};
 use model::Object;
 use serde_json::Value;
 
-/// Most fields that are tried: each attempt parses the object once, in about 50 µs. Further fields
+/// Most fields that are tried: each attempt parses and validates the whole object. Further fields
 /// are written as they are.
 const TRIES_MAX: usize = 400;
+
+/// Most bytes that all attempts parse together, which takes about 0.1 s.
+const PARSED_BYTES_MAX: usize = 4 << 20;
+
+/// Most attempts for an Ingress, whose validation compiles regular expressions. It has no defaults,
+/// so only its empty fields, its metadata and its status are tried.
+const INGRESS_TRIES_MAX: usize = 12;
 
 /// Fields that are always written, even if an object has the same meaning without them.
 const KEPT: [&str; 4] = ["apiVersion", "kind", "name", "namespace"];
@@ -14,9 +22,26 @@ const KEPT: [&str; 4] = ["apiVersion", "kind", "name", "namespace"];
 /// The new value without the fields that `old` does not have and that make no difference.
 pub(super) fn of(kinds: &Kinds, old: Option<&Value>, new: &Value) -> Value {
     let Some(whole) = admitted(kinds, new) else { return new.clone() };
-    let mut lean = Lean { kinds, whole, value: new.clone(), left: TRIES_MAX };
+    let left = tries(&whole);
+    let mut lean = Lean { kinds, whole, value: new.clone(), left };
     lean.walk(old, Vec::new());
     lean.value
+}
+
+/// The number of attempts that an object is worth.
+fn tries(object: &Object) -> usize {
+    let most = if object.key().is::<Ingress>() { INGRESS_TRIES_MAX } else { TRIES_MAX };
+    most.min(PARSED_BYTES_MAX / object.bytes().len().max(1))
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(map) => map.values().all(is_empty),
+        Value::Bool(_) | Value::Number(_) => false,
+    }
 }
 
 fn admitted(kinds: &Kinds, value: &Value) -> Option<Object> {
@@ -40,17 +65,24 @@ impl Lean<'_> {
     }
 
     fn walk(&mut self, old: Option<&Value>, path: Vec<String>) {
+        if self.left == 0 {
+            return;
+        }
         let here = self.at(&path).map(|value| value.clone()).unwrap_or_default();
         if old == Some(&here) {
             return;
         }
         match &here {
             Value::Object(map) => {
-                for key in map.keys() {
+                for (key, value) in map {
                     let below = [path.as_slice(), std::slice::from_ref(key)].concat();
                     let was = old.and_then(|old| old.get(key));
                     let gone = was.is_none() && !KEPT.contains(&key.as_str());
-                    if !(gone && self.goes(&path, key)) {
+                    let may_go = !self.whole.key().is::<Ingress>()
+                        || is_empty(value)
+                        || key == "status"
+                        || path == ["metadata"];
+                    if !(gone && may_go && self.goes(&path, key)) {
                         self.walk(was, below);
                     }
                 }
@@ -84,5 +116,24 @@ impl Lean<'_> {
             map.insert(key.to_owned(), taken);
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn large_and_costly_objects_are_validated_fewer_times() {
+        let tries_of = |api_version: &str, kind: &str, bytes: usize| {
+            let metadata = json!({ "name": "a", "annotations": { "a": "x".repeat(bytes) } });
+            let value = json!({ "apiVersion": api_version, "kind": kind, "metadata": metadata });
+            tries(&Object::from_value(&value).unwrap())
+        };
+        assert_eq!(tries_of("v1", "ConfigMap", 5_000), TRIES_MAX);
+        assert_eq!(tries_of("v1", "ConfigMap", 300_000), 13);
+        assert_eq!(tries_of("networking.k8s.io/v1", "Ingress", 10), INGRESS_TRIES_MAX);
     }
 }
