@@ -68,6 +68,6 @@ impl Error {
         if let Some(hint) = &self.hint {
             text += &format!("hint: {hint}\n");
         }
-        drop(std::io::stderr().write_all(text.as_bytes()));
+        drop(std::io::stderr().write_all(crate::model::text::printable(&text).as_bytes()));
     }
 }

@@ -50,6 +50,7 @@ impl Progress {
 
     /// Says what the verb waits for now.
     pub(super) fn say(&self, text: &str) {
+        let text = &*crate::model::text::printable(text);
         if self.0.message() == text {
             return;
         }

@@ -123,7 +123,7 @@ fn bounded(text: &str) -> String {
 /// stderr is ignored: nobody could read a message about it.
 fn say(text: &str) {
     let lines: String = text.lines().map(|line| format!("mainstay: {line}\n")).collect();
-    drop(std::io::stderr().write_all(lines.as_bytes()));
+    drop(std::io::stderr().write_all(crate::model::text::printable(&lines).as_bytes()));
 }
 
 #[cfg(test)]

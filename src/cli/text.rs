@@ -27,8 +27,12 @@ fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     };
     let widths: Vec<usize> = (0..header.len()).map(width).collect();
     let line = |cells: &mut dyn Iterator<Item = &str>| {
+        // `format!` panics at a width above 65,535.
+        let pad = |cell: &str, width: usize| {
+            cell.to_owned() + &" ".repeat(width.saturating_sub(cell.chars().count()))
+        };
         let padded: Vec<String> =
-            cells.zip(&widths).map(|(cell, &width)| format!("{cell:width$}")).collect();
+            cells.zip(&widths).map(|(cell, &width)| pad(cell, width)).collect();
         format!("{}\n", padded.join("  ").trim_end())
     };
     let mut text = line(&mut header.iter().copied());

@@ -81,11 +81,20 @@ impl Commit {
             parents: commit.parent_ids().map(commit_id).collect(),
             author: Person::of(&commit.author()),
             committer: Person::of(&commit.committer()),
-            subject: text(commit.summary_bytes()),
+            subject: subject_of(commit),
             body: text(commit.body_bytes()),
             trailers: trailers(commit.message_bytes())?,
         })
     }
+}
+
+/// Most characters of a subject: it is stored with its commit and shown in tables.
+const SUBJECT_CHARS_MAX: usize = 1000;
+
+/// The subject of a commit, cut and safe to print.
+pub(super) fn subject_of(commit: &git2::Commit<'_>) -> String {
+    let subject = String::from_utf8_lossy(commit.summary_bytes().unwrap_or_default());
+    model::text::printable(&subject).chars().take(SUBJECT_CHARS_MAX).collect()
 }
 
 fn trailers(message: &[u8]) -> Result<Vec<(String, String)>> {
@@ -120,7 +129,7 @@ impl Message {
         Ok(Self { subject: subject.to_owned(), body: body.to_owned(), trailers })
     }
 
-    /// The whole message as Git stores it.
+    /// The whole message as Git stores it, without control characters.
     pub fn render(&self) -> String {
         let line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let mut text = line(&self.subject).replace('\0', "");
@@ -138,7 +147,7 @@ impl Message {
             let line = format!("{}: {}\n", line(key), line(value)).replace('\0', "");
             text.push_str(&line);
         }
-        text
+        model::text::printable(&text)
     }
 }
 
@@ -177,4 +186,16 @@ fn first_parents(repo: &Repository, after: Option<Oid>, tip: Oid) -> Result<Vec<
     }
     walk.simplify_first_parent()?;
     walk.take(HISTORY_COMMITS_MAX).map(|id| Ok(id?)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_have_no_control_characters() {
+        let text = || "a\x1b[2J".to_owned();
+        let message = Message { subject: text(), body: text(), trailers: vec![(text(), text())] };
+        assert_eq!(message.render().matches("a\u{fffd}[2J").count(), 4);
+    }
 }

@@ -30,6 +30,9 @@ impl Mirror {
         let signature = by.signature()?;
         let message = Message { subject: "Notes added by mainstay".into(), ..Message::default() };
         let key = self.key.as_ref();
+        // `git log` prints notes, and they quote what users wrote.
+        let safe = notes.iter().map(|(on, note)| (on.clone(), model::text::printable(note)));
+        let notes: &BTreeMap<CommitId, String> = &safe.collect();
         self.publish(reference, within, |repo, tip| {
             let base = tip.map(|tip| repo.find_commit(tip)?.tree()).transpose()?;
             let mut batch = Batch::new(repo)?;

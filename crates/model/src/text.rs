@@ -111,6 +111,28 @@ pub fn count_of(number: impl fmt::Display, thing: &str) -> String {
     format!("{number} {thing}{end}")
 }
 
+/// Most bytes of a file name on Linux, macOS and Windows.
+const FILE_NAME_BYTES_MAX: usize = 255;
+
+/// A text that is safe to print: control characters, which a terminal would take as commands,
+/// become U+FFFD. Line breaks and tabs stay.
+pub fn printable(text: &str) -> String {
+    let is_unsafe = |c: char| c.is_control() && c != '\n' && c != '\t';
+    text.replace("\r\n", "\n").replace(is_unsafe, "\u{fffd}")
+}
+
+/// `stem` and `suffix` as a name that Git can check out. A stem that is too long is cut, and ends
+/// with a hash of the whole stem.
+pub fn file_name(stem: &str, suffix: &str) -> String {
+    if stem.len() + suffix.len() <= FILE_NAME_BYTES_MAX {
+        return format!("{stem}{suffix}");
+    }
+    let end = format!("-{:016x}{suffix}", crate::hash::fnv1a(stem.as_bytes()));
+    let fits = |at: &usize| at + end.len() <= FILE_NAME_BYTES_MAX;
+    let kept = stem.char_indices().map(|(at, _)| at).take_while(fits).last().unwrap_or_default();
+    format!("{}{end}", &stem[..kept])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,5 +174,23 @@ mod tests {
         let (line, half) = error_of(b"\xff\xfea\0\n\0\x3d\xd8");
         assert!(line == 2 && half.contains("UTF-16"), "{half}");
         assert!(error_of(b"\xff\xfea\0b").1.contains("UTF-16"));
+    }
+
+    #[test]
+    fn control_characters_are_replaced() {
+        assert_eq!(
+            printable("\x1b]0;T\x07 \u{9b}2J\ra"),
+            "\u{fffd}]0;T\u{fffd} \u{fffd}2J\u{fffd}a"
+        );
+        assert_eq!(printable("Grüße\r\n\tb\n"), "Grüße\n\tb\n");
+    }
+
+    #[test]
+    fn only_file_names_that_are_too_long_are_shortened() {
+        let longest = "a".repeat(250);
+        assert_eq!(file_name(&longest, ".yaml"), format!("{longest}.yaml"));
+        let [one, two] = ["b", "c"].map(|last| file_name(&format!("{longest}{last}"), ".yaml"));
+        assert!(one != two && one.len() == 255 && one.ends_with(".yaml"), "{one}");
+        assert!(file_name(&"ü".repeat(200), ".yaml").len() <= 255);
     }
 }

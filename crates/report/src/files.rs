@@ -13,7 +13,10 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 use kinds::{Commit, CommitChanges, CommitState, GitSource};
-use model::{GroupKind, Key, NodeName, Object, Problem, Revision};
+use model::{
+    GroupKind, Key, NodeName, Object, Problem, Revision,
+    text::{file_name, printable},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{Change, MAIN_SOURCE, View};
@@ -239,7 +242,7 @@ pub fn status_branch(view: &View, since: Revision) -> StatusFiles {
         }
     }
     if whole || !files.is_empty() {
-        files.insert("README.md".to_owned(), Some(page::readme(view).into_bytes()));
+        files.insert("README.md".to_owned(), Some(printable(&page::readme(view)).into_bytes()));
         files.insert(page::DRAWING.to_owned(), Some(cluster_svg(view).into_bytes()));
     }
     StatusFiles { whole, files }
@@ -293,13 +296,12 @@ pub(super) enum Subject {
 impl Subject {
     fn path(&self) -> Option<String> {
         match self {
-            Self::Object(key) if key.namespace.is_empty() => {
-                Some(format!("objects/_cluster/{}-{}.yaml", key.kind.kind, key.name))
-            }
             Self::Object(key) => {
-                Some(format!("objects/{}/{}-{}.yaml", key.namespace, key.kind.kind, key.name))
+                let folder = if key.namespace.is_empty() { "_cluster" } else { &key.namespace };
+                let file = file_name(&format!("{}-{}", key.kind.kind, key.name), ".yaml");
+                Some(format!("objects/{folder}/{file}"))
             }
-            Self::Node(name) => Some(format!("nodes/{name}.yaml")),
+            Self::Node(name) => Some(format!("nodes/{}", file_name(name.as_str(), ".yaml"))),
             Self::Commit(id) => Some(format!("commits/{id}.yaml")),
             Self::Page => None,
         }
@@ -602,5 +604,23 @@ fn commit_file(commit: &Commit) -> CommitFile {
         counts: status.counts.clone(),
         problems: status.problems.clone(),
         warnings: status.warnings.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_the_longest_names_can_be_checked_out_and_are_read_back() {
+        let name = "a".repeat(253);
+        let service = Subject::Object(Key::of::<Service>("lab", &name));
+        for subject in [service, Subject::Node(NodeName::new(name.as_str()))] {
+            let path = subject.path().unwrap();
+            assert!(
+                path.split('/').all(|part| part.len() <= 255) && is_remembered(&path),
+                "{path}"
+            );
+        }
     }
 }

@@ -214,8 +214,7 @@ fn signed(
         Err(cause) if cause.code() == git2::ErrorCode::NotFound => Err("it is not signed".into()),
         Err(cause) => return Err(cause.into()),
     };
-    let subject = commit.summary_bytes().unwrap_or_default();
-    let subject = String::from_utf8_lossy(subject).into_owned();
+    let subject = crate::commit::subject_of(&commit);
     Ok(SignedCommit { commit: commit_id(id), subject, adds: adds(repo, &commit)?, by })
 }
 

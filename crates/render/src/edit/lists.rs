@@ -2,7 +2,7 @@
 //! the file.
 
 use kinds::Kinds;
-use model::{Key, Object, Problem};
+use model::{Key, Object, Problem, text::file_name};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -62,7 +62,8 @@ fn path_of(root: &str, key: &Key) -> String {
     let kind = key.kind.kind.to_lowercase();
     // Names of some kinds contain characters that paths must not have.
     let name = key.name.replace([':', '/'], "-");
-    kustomize::join(root.trim_matches('/'), &format!("{folder}/{kind}-{name}.yaml"))
+    let file = file_name(&format!("{kind}-{name}"), ".yaml");
+    kustomize::join(root.trim_matches('/'), &format!("{folder}/{file}"))
 }
 
 /// A new object, and the file for it.
@@ -280,4 +281,16 @@ fn take(file: &mut Value, list: &str, numbers: &[usize]) -> Option<()> {
         file.insert("resources".to_owned(), json!([]));
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_the_longest_name_can_be_checked_out() {
+        let path = |name: &str| path_of("", &Key::parse(&format!("ConfigMap/lab/{name}")).unwrap());
+        assert_eq!(path("a"), "lab/configmap-a.yaml");
+        assert_eq!(path(&"a".repeat(253)).len(), "lab/".len() + 255);
+    }
 }

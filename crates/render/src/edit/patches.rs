@@ -241,8 +241,8 @@ fn free_name(tree: &mut Tree<'_>, stage: &Stage) -> String {
     // Names of some kinds contain characters that paths must not have.
     let name = text(&value["metadata"]["name"]).replace([':', '/'], "-");
     let stem = format!("{}-{name}-patch", text(&value["kind"]));
-    let names = (2..).map(|number| format!("{stem}-{number}.yaml"));
-    let mut names = std::iter::once(format!("{stem}.yaml")).chain(names);
+    let names = (2..).map(|number| model::text::file_name(&stem, &format!("-{number}.yaml")));
+    let mut names = std::iter::once(model::text::file_name(&stem, ".yaml")).chain(names);
     let is_free = |name: &String| !tree.has(&kustomize::join(&stage.folder, name));
     names.find(is_free).unwrap_or(stem)
 }
