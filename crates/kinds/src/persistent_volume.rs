@@ -256,6 +256,11 @@ fn validate_source(spec: &PersistentVolumeSpec, check: &mut Check) {
 
 fn validate_csi(source: &Value, spec: &PersistentVolumeSpec, check: &mut Check) {
     volume_source::validate("spec", "csi", source, check);
+    if source["driver"] != model::LOCAL_DRIVER {
+        let text = "no pod can mount this volume unless it uses nfs, local or hostPath: CSI \
+                    drivers are accepted but not acted on yet";
+        check.warn("spec.csi", text);
+    }
     if source["volumeHandle"].as_str().is_none_or(str::is_empty) {
         check.required("spec.csi.volumeHandle", "");
     }

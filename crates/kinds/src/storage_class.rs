@@ -11,6 +11,13 @@ const PARAMETERS_MAX: usize = 512;
 /// Most bytes of all parameters of a class: 256 KiB.
 const PARAMETERS_BYTES_MAX: usize = 256 << 10;
 
+/// Whether a class is known to need a CSI driver. Other provisioners can run as pods.
+fn is_of_csi_driver(class: &StorageClass) -> bool {
+    let mut parameters = class.parameters.iter().flatten();
+    class.provisioner.split(['.', '-', '/']).any(|word| word == "csi" || word == "longhorn")
+        || parameters.any(|(name, _)| name.starts_with("csi.storage.k8s.io/"))
+}
+
 impl Kind for StorageClass {
     fn default_fields(&mut self) {
         fill(&mut self.reclaim_policy, "Delete");
@@ -20,6 +27,14 @@ impl Kind for StorageClass {
     fn validate(&self, check: &mut Check) {
         validate_driver("provisioner", &self.provisioner, check);
         validate_parameters(self.parameters.as_ref(), check);
+        if is_of_csi_driver(self) {
+            let text = format!(
+                "claims of this class stay Pending unless it names {}: CSI drivers are accepted \
+                 but not acted on yet",
+                model::LOCAL_DRIVER
+            );
+            check.warn("provisioner", text);
+        }
         let policy = self.reclaim_policy.as_deref().unwrap_or_default();
         check.one_of("reclaimPolicy", policy, &["Delete", "Retain"]);
         let mode = self.volume_binding_mode.as_deref().unwrap_or_default();

@@ -842,3 +842,25 @@ fn a_data_source_is_warned_of_and_may_be_given_up_until_the_claim_is_bound() {
     assert!(update(&create(&claim(&cloned).object), &claim(&plain).object).is_ok());
     assert!(update(&create(&claim(&plain).object), &claim(&cloned).object).is_err());
 }
+
+#[test]
+fn classes_and_volumes_of_csi_drivers_give_a_warning() {
+    use serde_json::json;
+
+    let fields = |mut value: Value| {
+        value["metadata"] = json!({ "name": "a" });
+        let warnings = admit(value, Strictness::Strict).unwrap().warnings;
+        warnings.into_iter().map(|warning| warning.field).collect::<Vec<_>>()
+    };
+    let class = |name: &str| json!({ "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": name });
+    let volume = |name: &str| {
+        json!({ "apiVersion": "v1", "kind": "PersistentVolume", "spec": {
+            "capacity": { "storage": "1Gi" }, "accessModes": ["ReadWriteOnce"],
+            "csi": { "driver": name, "volumeHandle": "a" },
+        } })
+    };
+    assert_eq!(fields(class("nfs.csi.k8s.io")), ["provisioner"]);
+    assert_eq!(fields(volume("nfs.csi.k8s.io")), ["spec.csi"]);
+    assert!(fields(class(model::LOCAL_DRIVER)).is_empty());
+    assert!(fields(volume(model::LOCAL_DRIVER)).is_empty());
+}

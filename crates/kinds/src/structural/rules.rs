@@ -44,8 +44,6 @@ struct Level {
     /// The keys that identify an item; `None` for lists whose items cannot be matched with their
     /// older version.
     keys: Option<Vec<String>>,
-    /// Whether values below can be matched with their older version.
-    is_granular: bool,
 }
 
 #[derive(Debug)]
@@ -181,7 +179,6 @@ impl Reader<'_> {
             others: None,
             items: None,
             keys: keys(map),
-            is_granular: map.get("x-kubernetes-map-type").is_none_or(|kind| kind != "atomic"),
         };
         for (i, entry) in map.get(WORD).and_then(Value::as_array).into_iter().flatten().enumerate()
         {
@@ -189,16 +186,15 @@ impl Reader<'_> {
             let rule_text = RuleText::deserialize(entry).unwrap_or_default();
             level.rules.push(self.rule(rule_text, schema, &level.type_, &field, lost));
         }
-        let inside = lost.or((!level.is_granular).then_some(at));
         for (name, inner) in map.get("properties").and_then(Value::as_object).into_iter().flatten()
         {
             let at = format!("{at}.properties[{name}]");
-            let inner = self.level(inner, false, &at, inside);
+            let inner = self.level(inner, false, &at, lost);
             level.fields.extend(inner.map(|inner| (name.clone(), inner)));
         }
         if let Some(inner) = map.get("additionalProperties") {
             let at = format!("{at}.additionalProperties");
-            level.others = self.level(inner, false, &at, inside).map(Box::new);
+            level.others = self.level(inner, false, &at, lost).map(Box::new);
         }
         if let Some(inner) = map.get("items") {
             let at = format!("{at}.items");
@@ -414,7 +410,7 @@ impl Judge<'_, '_> {
                         level.others.as_deref().filter(|_| !is_meta)
                     });
                     let Some(inner) = inner else { continue };
-                    let old = old.filter(|_| level.is_granular).and_then(|old| old.get(key));
+                    let old = old.and_then(|old| old.get(key));
                     let at = match level.fields.contains_key(key) {
                         true => join(at, key),
                         false => format!("{at}[{key}]"),

@@ -182,6 +182,21 @@ fn rules_that_cannot_work_are_told_where_they_stand() {
     assert_eq!(wrong_rules(&inside), "");
 }
 
+#[test]
+fn fields_of_an_atomic_object_have_an_old_value() {
+    let rules = json!([{ "rule": "self == oldSelf" }]);
+    let major = json!({ "type": "integer", "x-kubernetes-validations": rules });
+    let atomic = json!({
+        "type": "object", "x-kubernetes-map-type": "atomic", "properties": { "major": major },
+    });
+    let schema = json!({ "type": "object", "properties": { "ref": atomic } });
+    assert_eq!(wrong_rules(&schema), "");
+    let [old, new] = [1, 2].map(|major| json!({ "ref": { "major": major } }));
+    let mut check = Check::default();
+    Rules::of(&schema).judge(&new, Ask::After(&old), &mut check);
+    assert_eq!(check.errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), ["ref.major"]);
+}
+
 /// A deeply nested value is refused, so that it cannot exhaust the stack.
 #[test]
 fn a_value_too_deep_is_refused() {
