@@ -265,6 +265,10 @@ impl OrderedObject {
     fn position(&self) -> String {
         self.origin.location()
     }
+
+    fn wave(&self) -> Wave<'_> {
+        Wave { source: &self.origin.source, unit: unit(&self.origin), number: self.order.wave }
+    }
 }
 
 /// The problems in the order of a commit: names of missing objects, and objects that wait for each
@@ -334,38 +338,66 @@ fn steps(
 /// The problem of objects that wait for each other in a circle, at the first of them. One circle is
 /// enough to refuse the commit.
 fn circle(steps: &BTreeMap<Key, OrderedObject>) -> Option<Problem> {
-    let mut done: BTreeSet<&Key> = BTreeSet::new();
+    let mut waves = Waves::new();
+    for (key, step) in steps.iter().filter(|(key, _)| is_workload(key)) {
+        waves.entry(step.wave()).or_default().push(key);
+    }
+    let (mut done, mut entered) = (BTreeSet::new(), BTreeSet::new());
     for start in steps.keys() {
-        let mut path: Vec<(&Key, Vec<&Key>)> = vec![(start, before(steps, start))];
+        if !entered.insert(start) {
+            continue;
+        }
+        let mut path: Vec<(&Key, Vec<&Key>)> = vec![(start, before(steps, &waves, start))];
         while let Some((key, open)) = path.last_mut() {
             let Some(next) = open.pop() else {
+                // The wave below is done too, so no other object needs to visit it.
+                if let Some(wave) = lower_wave(&waves, &steps[*key]) {
+                    waves.insert(wave, Vec::new());
+                }
                 done.insert(*key);
                 path.pop();
                 continue;
             };
-            if let Some(at) = path.iter().position(|(on, _)| *on == next) {
-                let round: Vec<&Key> = path[at..].iter().map(|(key, _)| *key).collect();
+            if entered.insert(next) {
+                path.push((next, before(steps, &waves, next)));
+            } else if !done.contains(next) {
+                let on_path = path.iter().map(|(key, _)| *key);
+                let round: Vec<&Key> = on_path.skip_while(|key| *key != next).collect();
                 return Some(describe_circle(steps, &round));
-            }
-            if !done.contains(next) {
-                path.push((next, before(steps, next)));
             }
         }
     }
     None
 }
 
+/// The workloads of each wave.
+type Waves<'a> = BTreeMap<Wave<'a>, Vec<&'a Key>>;
+
+/// One wave of one chain.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Wave<'a> {
+    source: &'a str,
+    unit: (bool, &'a str),
+    number: i32,
+}
+
+/// The next lower wave with workloads in an object's chain.
+fn lower_wave<'a>(waves: &Waves<'a>, step: &'a OrderedObject) -> Option<Wave<'a>> {
+    let own = step.wave();
+    let (lower, _) = waves.range(..own).next_back()?;
+    (lower.source == own.source && lower.unit == own.unit).then_some(*lower)
+}
+
 /// The objects that an object waits for: the objects that it names, and the next lower wave.
-fn before<'a>(steps: &'a BTreeMap<Key, OrderedObject>, key: &Key) -> Vec<&'a Key> {
+fn before<'a>(
+    steps: &'a BTreeMap<Key, OrderedObject>,
+    waves: &Waves<'a>,
+    key: &Key,
+) -> Vec<&'a Key> {
     let Some(step) = steps.get(key) else { return Vec::new() };
     let named = step.order.after.iter().filter_map(|other| Some(steps.get_key_value(other)?.0));
-    let lower = |(_, other): &(&Key, &OrderedObject)| {
-        other.order.wave < step.order.wave && is_one_chain(&step.origin, &other.origin)
-    };
-    let waves = || steps.iter().filter(|(key, _)| is_workload(key)).filter(lower);
-    let below = waves().map(|(_, other)| other.order.wave).max();
-    let wave = waves().filter(|(_, other)| Some(other.order.wave) == below).map(|(key, _)| key);
-    named.chain(wave).collect()
+    let wave = lower_wave(waves, step).and_then(|wave| waves.get(&wave));
+    named.chain(wave.into_iter().flatten().copied()).collect()
 }
 
 fn describe_circle(steps: &BTreeMap<Key, OrderedObject>, round: &[&Key]) -> Problem {
@@ -385,5 +417,33 @@ fn describe_circle(steps: &BTreeMap<Key, OrderedObject>, round: &[&Key]) -> Prob
     match round.first().and_then(|first| steps.get(*first)) {
         Some(step) => problem(step, message),
         None => Problem { message, ..Problem::default() },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::apps::v1::Deployment;
+    use serde_json::json;
+
+    use super::*;
+
+    /// A search that is quadratic in the objects or in the size of a wave takes minutes here.
+    #[test]
+    fn a_circle_is_found_among_many_objects() {
+        const COUNT: i32 = 20_000;
+        let origin = json!({ "commit": "a".repeat(40), "file": "a.yaml", "line": 1, "digest": "" });
+        let origin: Origin = serde_json::from_value(origin).unwrap();
+        let key = |number: i32| Key::of::<Deployment>("a", &format!("d{number}"));
+        let step = |number: i32| {
+            let after = (number > 0).then(|| key(number - 1)).into_iter().collect();
+            let order = Order { wave: number / (COUNT / 2), after, ..Order::default() };
+            (key(number), OrderedObject { order, origin: origin.clone() })
+        };
+        let mut steps: BTreeMap<Key, OrderedObject> = (0..COUNT).map(step).collect();
+        assert_eq!(circle(&steps), None);
+        // Only the waves close this circle.
+        steps.get_mut(&key(COUNT / 2)).unwrap().order.after.clear();
+        steps.get_mut(&key(0)).unwrap().order.after.push(key(COUNT / 2));
+        assert!(circle(&steps).unwrap().message.contains("wait for each other"));
     }
 }
