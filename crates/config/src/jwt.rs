@@ -244,8 +244,12 @@ impl JwtRules {
             [one] if !one.is_empty() => Ok(std::mem::take(one)),
             _ => Err(format!("it gives the user no {what}")),
         };
-        if self.username.is_claim("email") && claims["email_verified"].as_bool() == Some(false) {
-            return Err("its email address is not verified".to_owned());
+        let verified = claims.get("email_verified");
+        if self.username.is_claim("email") && verified.is_some_and(|v| v.as_bool() != Some(true)) {
+            return Err(
+                "its email address is not verified: email_verified is not the boolean true"
+                    .to_owned(),
+            );
         }
         let name = one(&self.username, "name", &mut left)?;
         if name.starts_with(RESERVED) {

@@ -106,8 +106,11 @@ fn rules_are_asked_of_claims_and_users() {
     assert_eq!(user(rules, json!({ "sub": "bob" })).unwrap_err(), "not Bob");
     let email = json!({ "claimMappings": { "username": { "claim": "email" } } });
     assert!(user(email.clone(), json!({ "email_verified": true })).is_ok());
-    let why = user(email, json!({ "email_verified": false })).unwrap_err();
-    assert!(why.contains("not verified"), "{why}");
+    assert!(user(email.clone(), json!({})).is_ok());
+    for value in [json!(false), json!("false"), json!("true"), json!(0), json!(1), json!([true])] {
+        let why = user(email.clone(), json!({ "email_verified": value })).unwrap_err();
+        assert!(why.contains("not verified"), "{value}: {why}");
+    }
 }
 
 #[test]
