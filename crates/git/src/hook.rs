@@ -33,8 +33,8 @@ pub enum HookMessage {
 ///
 /// `header` looks up a header by its lower-case name. `reference` is the full name of the desired
 /// ref (`refs/heads/main`), or `None` when every push counts. Understands `X-Hub-Signature-256`
-/// (GitHub, Gitea, Forgejo), `X-Gitea-Signature` and `X-Gitlab-Token`. An empty secret accepts
-/// nothing.
+/// (GitHub, Gitea, Forgejo), `X-Hub-Signature` with SHA-256 (Bitbucket), `X-Gitea-Signature` and
+/// `X-Gitlab-Token`. An empty secret accepts nothing.
 pub fn judge<'h>(
     secret: &[u8],
     header: impl Fn(&str) -> Option<&'h str>,
@@ -47,6 +47,8 @@ pub fn judge<'h>(
     let genuine = if let Some(signature) = header("x-hub-signature-256") {
         signature.strip_prefix("sha256=").is_some_and(|hex| is_signed(secret, body, hex))
     } else if let Some(hex) = header("x-gitea-signature") {
+        is_signed(secret, body, hex)
+    } else if let Some(hex) = header("x-hub-signature").and_then(|s| s.strip_prefix("sha256=")) {
         is_signed(secret, body, hex)
     } else if let Some(token) = header("x-gitlab-token") {
         is_token(secret, token)
@@ -147,6 +149,8 @@ mod tests {
         check("x-gitlab-token", "It's a Secret to Everybod", BODY, HookMessage::Forged);
         check("x-gitlab-token", "", BODY, HookMessage::Forged);
         check("x-hub-signature", "sha1=00", BODY, HookMessage::Unsigned);
+        check("x-hub-signature", &sign(SECRET, BODY), BODY, HookMessage::Look);
+        check("x-hub-signature", &sign(b"other", BODY), BODY, HookMessage::Forged);
         check("none", "", BODY, HookMessage::Unsigned);
     }
 
