@@ -3,7 +3,7 @@
 //! `plan::acme` finds the certificates that are due and stores the results; nodes answer the
 //! challenges of the ACME server (RFC 8555, HTTP-01). Orders are rare, so one runs at a time.
 
-use std::{collections::BTreeMap, future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::Future, pin::Pin, time::Duration};
 
 use axum::body::Bytes;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -16,16 +16,12 @@ use instant_acme::{
 };
 use model::Revision;
 use plan::acme::{self, CertificateOrder};
-use rustls::ClientConfig;
 use state::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use trust::{ExternalClient, TrustAnchors};
 
-use super::{
-    Error, Store, clock,
-    dispatch::Dispatch,
-    receivers::{is_this_machine, trusting},
-};
+use super::{Error, Store, clock, dispatch::Dispatch, receivers::is_this_machine};
 
 /// The longest time for one answer of the ACME server.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -53,25 +49,18 @@ pub(super) struct Acme {
 
 /// Sends requests to the ACME server.
 #[derive(Clone)]
-struct Http(Option<Arc<ClientConfig>>);
+struct Http(ExternalClient);
 
 impl HttpClient for Http {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
-        let tls = self.0.clone();
+        let client = self.0.clone();
         Box::pin(async move {
             let other = |why: String| instant_acme::Error::Other(why.into());
-            let (mut parts, body) = request.into_parts();
-            let is_tls = parts.uri.scheme_str() == Some("https");
-            let host = parts.uri.host().unwrap_or_default().to_owned();
-            let port = parts.uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-            let address = format!("{host}:{port}");
-            let path = parts.uri.path_and_query().cloned();
-            parts.uri = path.map(Uri::from).unwrap_or_default();
-            let request = Request::from_parts(parts, body);
-            let answering = trust::send(tls.filter(|_| is_tls), &address, request, ANSWER_MAX);
+            let address = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+            let answering = client.send(request, ANSWER_MAX);
             let late = |_| other(format!("{address} did not answer within {ANSWER_MAX:?}"));
             let response = timeout(ANSWER_MAX, answering).await.map_err(late)?;
             Ok(BytesResponse::from(response.map_err(|e| other(format!("{address}: {e}")))?))
@@ -103,7 +92,7 @@ impl Acme {
         });
         let tls = match url.scheme_str() {
             Some("https") => {
-                let tls = trusting(config.ca_file.as_deref());
+                let tls = TrustAnchors::file_or_system(config.ca_file.as_deref()).client();
                 Some(tls.map_err(|why| wrong(&format!("caFile: {why}")))?)
             }
             _ => None,
@@ -112,7 +101,7 @@ impl Acme {
             directory,
             contact: config.email.as_ref().map(|email| format!("mailto:{email}")),
             external: external.transpose()?,
-            http: Http(tls),
+            http: Http(ExternalClient::new(tls)),
         }))
     }
 

@@ -15,13 +15,9 @@ use hyper::{StatusCode, Uri};
 use report::Sample;
 use rustls::ClientConfig;
 use serde::Deserialize;
-use trust::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken};
+use trust::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken, TrustAnchors};
 
-use super::{
-    Error, clock,
-    receivers::{trusting, trusting_pem},
-    remote_file::ask,
-};
+use super::{Error, clock, remote_file::ask};
 
 /// Time after which the keys of a provider are fetched again, so that a removed one ends.
 const FRESH: Duration = Duration::from_secs(3600);
@@ -123,9 +119,11 @@ impl Issuer {
             return Err(format!("signingAlgorithms: {other:?} is none of {all}"));
         }
         let tls = match &issuer.certificate_authority {
-            Some(pem) => trusting_pem(pem.as_bytes())
+            Some(pem) => TrustAnchors::Pem(pem.as_bytes().to_vec())
+                .client()
                 .map_err(|why| format!("issuer.certificateAuthority: {why}"))?,
-            None => trusting(issuer.certificate_authority_file.as_deref())
+            None => TrustAnchors::file_or_system(issuer.certificate_authority_file.as_deref())
+                .client()
                 .map_err(|why| format!("issuer.certificateAuthorityFile: {why}"))?,
         };
         let usual =

@@ -6,7 +6,6 @@
 //! acknowledged is sent again with the same id.
 
 use std::{
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -19,23 +18,16 @@ use config::NotifyConfig;
 use hyper::{Request, StatusCode, Uri, header};
 use kinds::NoticeKind;
 use lead::{NoticeWork, Notifier};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use rustls::ClientConfig;
 use state::{Command, Notice, View};
 use tokio_util::sync::CancellationToken;
-use trust::{Answer, AskError, AskLimits};
+use trust::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 
 use super::{Error as StartError, Store, clock};
 
 /// The longest times for one delivery, and the most bytes of a refusal that are read and reported.
 const LIMITS: AskLimits =
     AskLimits { connect: Duration::from_secs(10), answer: Duration::from_secs(30), bytes: 4096 };
-
-/// The files with the machine's root certificates, on Debian, on Fedora and elsewhere.
-const ROOTS: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// The counts of deliveries, for metrics.
 #[derive(Debug, Default)]
@@ -56,7 +48,7 @@ pub(super) struct Receiver {
     context: String,
     token: Secret,
     secret: Secret,
-    tls: Option<Arc<ClientConfig>>,
+    client: ExternalClient,
 }
 
 /// A secret that no message may contain.
@@ -107,7 +99,9 @@ impl Receiver {
             name: config.name.clone(),
             kind: config.kind,
             context: config.context.clone().unwrap_or_else(|| "mainstay".to_owned()),
-            tls: (url.scheme_str() == Some("https")).then(|| tls(config)).transpose()?,
+            client: ExternalClient::new(
+                (url.scheme_str() == Some("https")).then(|| tls(config)).transpose()?,
+            ),
             secret: read("notify.secretFile", &config.secret_file)?,
             token,
             url,
@@ -192,9 +186,7 @@ impl Receiver {
     async fn post(&self, view: &View, notice: &Notice) -> Result<Answer, Failure> {
         let request = self.request(view, notice);
         let request = request.map_err(|e| Failure::Never(self.redacted(&e.to_string())))?;
-        let port = self.url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
-        let address = format!("{}:{port}", self.url.host().unwrap_or_default());
-        let answer = trust::ask(self.tls.clone(), &address, request, LIMITS).await;
+        let answer = self.client.ask(request, LIMITS).await;
         answer.map_err(|error| {
             let why = self.redacted(&error.to_string());
             match error {
@@ -207,13 +199,10 @@ impl Receiver {
     fn request(&self, view: &View, notice: &Notice) -> anyhow::Result<Request<Bytes>> {
         let report::NoticeRequest { path, body } =
             report::notice(view, self.kind, &self.context, notice);
-        let base = self.url.path_and_query().map(|p| p.as_str()).unwrap_or("/");
-        let path = match path.is_empty() {
-            true => base.to_owned(),
-            false => format!("{}{path}", base.trim_end_matches('/')),
-        };
-        let mut request = Request::post(path)
-            .header(header::HOST, self.url.authority().map(|a| a.as_str()).unwrap_or_default())
+        let base = self.url.to_string();
+        let url =
+            if path.is_empty() { base } else { format!("{}{path}", base.trim_end_matches('/')) };
+        let mut request = Request::post(url)
             .header(header::USER_AGENT, concat!("mainstay/", env!("CARGO_PKG_VERSION")))
             .header(header::CONTENT_TYPE, "application/json")
             .header("mainstay-delivery", report::notice_id(view, notice));
@@ -256,7 +245,8 @@ impl Receiver {
 }
 
 fn tls(config: &NotifyConfig) -> Result<Arc<ClientConfig>, StartError> {
-    trusting(config.ca_file.as_deref())
+    TrustAnchors::file_or_system(config.ca_file.as_deref())
+        .client()
         .map_err(|what| StartError::Config(format!("notify: {}: caFile: {what}", config.name)))
 }
 
@@ -264,37 +254,4 @@ fn tls(config: &NotifyConfig) -> Result<Arc<ClientConfig>, StartError> {
 pub(super) fn is_this_machine(host: &str) -> bool {
     host == "localhost"
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-/// A TLS client that trusts the root certificates in a file, or else those of the machine.
-pub(super) fn trusting(ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, String> {
-    let usual = || ROOTS.iter().map(Path::new).find(|path| path.exists());
-    let path = ca_file.or_else(usual).ok_or_else(|| {
-        "this machine has no roots; install ca-certificates, or name caFile".to_owned()
-    })?;
-    let named = |why: String| format!("{}: {why}", path.display());
-    let pem = std::fs::read(path).map_err(|error| named(error.to_string()))?;
-    trusting_pem(&pem).map_err(named)
-}
-
-/// A TLS client that trusts these root certificates.
-pub(super) fn trusting_pem(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|e| e.to_string())?;
-        // A bundle may contain certificates that are too old for rustls; they are left out.
-        if let Err(error) = roots.add(certificate) {
-            tracing::debug!(event = "root left out", %error);
-        }
-    }
-    if roots.is_empty() {
-        return Err("it holds no certificate".to_owned());
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let client = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(client))
 }

@@ -9,9 +9,9 @@ use axum::body::Bytes;
 use git::{Bases, FILE_BYTES_MAX};
 use hyper::{Request, StatusCode, Uri, header};
 use rustls::ClientConfig;
-use trust::{Answer, AskError, AskLimits};
+use trust::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 
-use super::{receivers::trusting, remote_bases::Failure};
+use super::remote_bases::Failure;
 
 /// Most redirects of one URL; the hosts of releases use one or two.
 const REDIRECTS_MAX: usize = 5;
@@ -42,7 +42,7 @@ async fn follow(bases: &Bases, url: &str, until: Instant) -> Result<Vec<u8>, Fai
         let problem = |what: &str| format!("{url}: {what}");
         let place: Uri = url.parse().map_err(|e| Failure::Never(problem(&format!("{e}"))))?;
         if place.scheme_str() == Some("https") && tls.is_none() {
-            tls = Some(trusting(None).map_err(Failure::Later)?);
+            tls = Some(TrustAnchors::System.client().map_err(|e| Failure::Later(e.to_string()))?);
         }
         let bytes = usize::try_from(FILE_BYTES_MAX).unwrap_or(usize::MAX);
         let answer = ask(&place, tls.clone(), until, bytes).await.map_err(|error| {
@@ -90,11 +90,7 @@ pub(super) async fn ask(
     until: Instant,
     bytes: usize,
 ) -> Result<Answer, AskError> {
-    let is_secure = place.scheme_str() == Some("https");
-    let port = place.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-    let path = place.path_and_query().map_or("/", |path| path.as_str());
-    let request = Request::get(path)
-        .header(header::HOST, place.authority().map_or("", |host| host.as_str()))
+    let request = Request::get(place)
         .header(header::USER_AGENT, concat!("mainstay/", env!("CARGO_PKG_VERSION")))
         .body(Bytes::new())
         .map_err(|e| AskError::Malformed(e.to_string()))?;
@@ -103,6 +99,5 @@ pub(super) async fn ask(
         answer: until.saturating_duration_since(Instant::now()),
         bytes,
     };
-    let address = format!("{}:{port}", place.host().unwrap_or_default());
-    trust::ask(tls.filter(|_| is_secure), &address, request, limits).await
+    ExternalClient::new(tls).ask(request, limits).await
 }

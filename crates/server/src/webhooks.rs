@@ -11,13 +11,9 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::admissionregistration::v1::{ServiceReference, WebhookClientConfig};
 use serde_json::Value;
 use tokio::time::timeout;
-use trust::{Answer, AskLimits, ask, ask_over};
+use trust::{Answer, AskLimits, ExternalClient, TrustAnchors, ask_over};
 
-use super::{
-    Store,
-    ask_node::ask_node,
-    receivers::{trusting, trusting_pem},
-};
+use super::{Store, ask_node::ask_node};
 
 /// Most bytes of an answer, which may have a patch that replaces the whole object.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -76,16 +72,16 @@ impl Caller {
         limit: Duration,
     ) -> Result<Value, String> {
         let tls = match &client.ca_bundle {
-            Some(pem) if !pem.0.is_empty() => {
-                trusting_pem(&pem.0).map_err(|e| format!("clientConfig.caBundle: {e}"))?
-            }
-            _ => trusting(None)?,
+            Some(pem) if !pem.0.is_empty() => TrustAnchors::Pem(pem.0.clone())
+                .client()
+                .map_err(|e| format!("clientConfig.caBundle: {e}"))?,
+            _ => TrustAnchors::System.client().map_err(|e| e.to_string())?,
         };
         let uri: Uri = url.parse().map_err(|e| format!("it is not an address: {e}"))?;
         let host = uri.host().unwrap_or_default().to_owned();
         let address = format!("{host}:{}", uri.port_u16().unwrap_or(443));
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let request = Request::post(path)
+        let request = Request::post(if client.service.is_some() { path } else { url })
             .header(header::HOST, &address)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::ACCEPT, "application/json")
@@ -93,7 +89,7 @@ impl Caller {
             .map_err(|e| e.to_string())?;
         let limits = AskLimits { connect: limit, answer: limit, bytes: ANSWER_BYTES_MAX };
         let answer = match &client.service {
-            None => ask(Some(tls), &address, request, limits).await,
+            None => ExternalClient::new(Some(tls)).ask(request, limits).await,
             Some(service) => {
                 let stream = TokioIo::new(self.connect(service).await?);
                 ask_over(tls, &host, stream, request, limits).await

@@ -1,5 +1,5 @@
-//! Sends one HTTP request and reads the answer: between servers, from an agent or the command line
-//! to a server, and to the receivers of notices.
+//! Sends one HTTP request and reads the answer: between servers, and from an agent or the command
+//! line to a server. No proxy is used.
 //!
 //! An answer counts as soon as its head has arrived, even if the peer closes the connection in the
 //! middle of the body.
@@ -193,14 +193,14 @@ pub async fn dial(tls: Arc<ClientConfig>, address: &str) -> Result<TlsStream<Tcp
     TlsConnector::from(tls).connect(name, stream).await.map_err(|e| unreachable(&e))
 }
 
-async fn reach(address: &str) -> Result<TcpStream, AskError> {
+pub(super) async fn reach(address: &str) -> Result<TcpStream, AskError> {
     let stream = TcpStream::connect(address).await.map_err(|e| unreachable(&e))?;
     // Requests are small, and the caller waits for the answer.
     stream.set_nodelay(true).map_err(|e| unreachable(&e))?;
     Ok(stream)
 }
 
-async fn converse<B>(
+pub(super) async fn converse<B>(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Result<SendRequest<B>, AskError>
 where
@@ -215,11 +215,11 @@ where
     Ok(sender)
 }
 
-fn unreachable(error: &dyn Error) -> AskError {
+pub(super) fn unreachable(error: &dyn Error) -> AskError {
     AskError::Unreachable(chain(error))
 }
 
-fn unanswered(what: &str, error: &dyn Error) -> AskError {
+pub(super) fn unanswered(what: &str, error: &dyn Error) -> AskError {
     AskError::Unanswered(format!("{what}: {}", chain(error)))
 }
 

@@ -10,26 +10,32 @@
 //! and a peer's answers. Used by `server`, `agent` and `cli`. Never here: permissions and the
 //! claims of tokens (`api` decides on both), records of join tokens (`server::join`).
 //!
-//! Only TLS 1.3 is supported. As in Kubernetes, the CN of a certificate is the user, and each O is
-//! a group.
+//! Inside the cluster only TLS 1.3 is supported. As in Kubernetes, the CN of a certificate is the
+//! user, and each O is a group. Hosts outside the cluster are reached by [`ExternalClient`].
 
+mod anchors;
 mod ask;
 mod ca;
+mod external;
 mod files;
 mod frames;
 mod jwt;
 mod name;
+mod proxy;
 mod renewal;
 mod roots;
 mod sealing;
 mod signed_token;
 mod tls;
 
+pub use anchors::{AnchorError, TrustAnchors};
 pub use ask::{Answer, AskError, AskLimits, ask, ask_over, dial, open, post, send};
 pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex};
+pub use external::ExternalClient;
 pub use files::{KeyFiles, private_dir, write_private};
 pub use frames::{read_frame, write_frame};
 pub use jwt::{TokenKey, TokenVerifier};
+pub use proxy::{Proxy, ProxyError, ProxySettings};
 pub use renewal::Validity;
 pub use roots::{has_signed, root_hashes, shown_roots, split_roots};
 pub use signed_token::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken};
