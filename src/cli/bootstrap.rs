@@ -81,6 +81,9 @@ pub(super) struct Verb {
     /// File that holds the password or token for http(s)://
     #[arg(long)]
     password_file: Option<PathBuf>,
+    /// File that holds the certificate of a private CA for https://
+    #[arg(long)]
+    ca_file: Option<PathBuf>,
     /// File that holds the private key for ssh://
     #[arg(long)]
     ssh_key_file: Option<PathBuf>,
@@ -125,7 +128,7 @@ fn configured(verb: &Verb) -> Result<ServerConfig, Error> {
         true => verb.repository.clone(),
         false => format!("file://{}", absolute(Path::new(&verb.repository))?.display()),
     };
-    let SourceConfig { username, password_file, ssh_key_file, known_hosts_file, .. } =
+    let SourceConfig { username, password_file, ca_file, ssh_key_file, known_hosts_file, .. } =
         config.source.clone();
     config.source.url = url;
     if verb.branch.is_some() {
@@ -135,6 +138,7 @@ fn configured(verb: &Verb) -> Result<ServerConfig, Error> {
     config.source.path.clone_from(&verb.path);
     config.source.username = verb.username.clone().or(username);
     config.source.password_file = file(&verb.password_file)?.or(password_file);
+    config.source.ca_file = file(&verb.ca_file)?.or(ca_file);
     config.source.ssh_key_file = file(&verb.ssh_key_file)?.or(ssh_key_file);
     config.source.known_hosts_file = file(&verb.known_hosts_file)?.or(known_hosts_file);
     Ok(config)
@@ -187,6 +191,9 @@ fn advice(error: &git::Error, source: &SourceConfig) -> Option<String> {
         git::Error::Denied { .. } if source.url.starts_with("http") => Some(
             "give --username and --password-file, with a token that may read and write".to_owned(),
         ),
+        git::Error::Certificate { .. } => {
+            Some("give --ca-file with the certificate of the CA that signed it".to_owned())
+        }
         git::Error::Rejected { .. } => Some(
             "mainstay writes refs/notes/* and the branch mainstay/status, and reverts on the branch \
              it follows: allow its user that, also where the branch is protected"

@@ -223,6 +223,10 @@ pub struct SourceConfig {
     pub username: Option<String>,
     /// File that holds the password or token for `http(s)://`.
     pub password_file: Option<PathBuf>,
+    /// File that holds the certificates by which the host of `https://` is trusted; those of the
+    /// machine when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_file: Option<PathBuf>,
     /// File that holds the private key for `ssh://`.
     pub ssh_key_file: Option<PathBuf>,
     /// File of known hosts (`known_hosts`) for `ssh://`; an unknown host is refused.

@@ -228,8 +228,15 @@ impl Bases {
                 }
             }
         };
-        let (url, reference) = (url.to_owned(), Reference::Own);
-        Ok(Remote { url, reference, auth, received_bytes_max: BASE_BYTES_MAX })
+        let mut base = Remote::new(url, Reference::Own, auth)?;
+        base.received_bytes_max = BASE_BYTES_MAX;
+        // A source's CA is trusted for its own host only.
+        if let Access::Source { remote, .. } = &self.access
+            && is_same_host(&location, &RemoteLocation::parse(&remote.url)?)
+        {
+            base.anchors = remote.anchors.clone();
+        }
+        Ok(base)
     }
 }
 

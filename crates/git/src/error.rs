@@ -60,6 +60,17 @@ pub enum Error {
         /// The refusal, and what to change.
         reason: String,
     },
+    /// The remote's TLS certificate is not trusted. Retried slowly: a person must fix it.
+    #[error(
+        "the certificate of {url} is not trusted: {reason}; for a private CA, set source.caFile, \
+         or `ca.crt` in the Secret of a GitSource"
+    )]
+    Certificate {
+        /// The address of the remote.
+        url: String,
+        /// The result of the check.
+        reason: String,
+    },
     /// The branch, tag or commit does not exist (deleted, or never pushed). The last good commit
     /// stays in use.
     #[error(
@@ -155,7 +166,13 @@ pub enum Error {
 impl Error {
     /// Whether a push will fail in the same way at every attempt.
     pub fn is_rejection(&self) -> bool {
-        matches!(self, Self::Rejected { .. } | Self::Denied { .. } | Self::Reference { .. })
+        matches!(
+            self,
+            Self::Rejected { .. }
+                | Self::Denied { .. }
+                | Self::Certificate { .. }
+                | Self::Reference { .. }
+        )
     }
 
     /// The error for a disk that refused `path`.

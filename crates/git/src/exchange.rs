@@ -11,6 +11,7 @@ use git2::{
     ErrorCode, FetchOptions, PushOptions, RemoteCallbacks, RemoteRedirect, Repository,
 };
 use model::text;
+use trust::TrustAnchors;
 
 use super::{
     copy,
@@ -22,6 +23,7 @@ use super::{
         Auth, PrivateKey, Remote, RemoteLocation, Scheme, folder_reason, ssh_user, without_password,
     },
     silence,
+    upstream::Route,
 };
 
 /// Most bytes that are kept of the output of a remote's hooks: a screenful for a condition.
@@ -302,6 +304,9 @@ impl<'a> Exchange<'a> {
             }
             Some(CutReason::Finished) | None => {}
         }
+        if let Some(reason) = self.relay.as_ref().and_then(Relay::certificate_error) {
+            return Error::Certificate { url, reason };
+        }
         if let Some(reason) = self.relay.as_ref().and_then(Relay::failure) {
             return Error::Unreachable { url, reason };
         }
@@ -335,8 +340,7 @@ impl<'a> Exchange<'a> {
             return Error::Denied { url, reason };
         }
         if matches!(cause.class(), ErrorClass::Ssl) || cause.code() == ErrorCode::Certificate {
-            let reason = format!("{words}; its certificate must be valid for this machine");
-            return Error::Denied { url, reason };
+            return Error::Certificate { url, reason: words };
         }
         let absent = cause.code() == ErrorCode::NotFound && cause.class() == ErrorClass::Repository;
         let system = cause.class() == ErrorClass::Os && self.local().is_none();
@@ -364,32 +368,43 @@ fn start_relay(
     until: Instant,
 ) -> Result<Option<Relay>> {
     let RemoteLocation::Server { scheme, host, port, .. } = location else { return Ok(None) };
-    // libgit2 1.9.7 hangs for ever when it ends TLS inside a proxy connection after a failed
-    // certificate check (it polls a closed socket), so HTTPS does not use the relay. Its deadline
-    // applies only while a pack arrives, and `silence` limits the other waits.
-    if *scheme == Scheme::Https {
-        return Ok(None);
-    }
+    let url = || without_password(&remote.url);
+    let proxy = remote.proxies.select(scheme.name(), host, *port);
+    let proxy =
+        proxy.map_err(|error| Error::Unreachable { url: url(), reason: error.to_string() })?;
+    // libgit2 has one set of CAs for the whole process, and 1.9.7 hangs for ever after a failed
+    // certificate check inside a proxy connection, so in these cases the relay does the TLS.
+    // Otherwise libgit2 connects by itself, and accepts the certificates that Git accepts. Its
+    // deadline applies only while a pack arrives, and `silence` limits the other waits.
+    let tls = match scheme {
+        Scheme::Https if proxy.is_none() && remote.anchors == TrustAnchors::System => {
+            return Ok(None);
+        }
+        Scheme::Https => Some(remote.anchors.client().map_err(|error| Error::Certificate {
+            url: url(),
+            reason: format!("the CA cannot be used: {error}"),
+        })?),
+        Scheme::Http | Scheme::Ssh => None,
+    };
     let speech = match scheme {
         Scheme::Ssh => Speech::Tunnel,
         Scheme::Http | Scheme::Https => Speech::Http,
     };
-    let host = host.trim_matches(['[', ']']).to_owned();
-    let target = Target { host, port: *port, speech };
+    let target = Target { route: Route { host: host.clone(), port: *port, proxy, tls }, speech };
     Relay::start(target, until, remote.received_bytes_max).map(Some).map_err(|cause| {
         let reason = format!("this machine cannot open a loopback port: {cause}");
-        Error::Unreachable { url: without_password(&remote.url), reason }
+        Error::Unreachable { url: url(), reason }
     })
 }
 
-/// The address for libgit2: SSH and HTTP go to the relay's port.
+/// The address for libgit2: the relay's port, if there is a relay.
 fn address(location: &RemoteLocation, relay: Option<&Relay>) -> String {
     match (location, relay) {
         (RemoteLocation::Local(path), _) => path.display().to_string(),
         (RemoteLocation::Server { scheme: Scheme::Ssh, user, path, .. }, Some(relay)) => {
             format!("ssh://{}@127.0.0.1:{}{path}", ssh_user(user.as_deref()), relay.port())
         }
-        (RemoteLocation::Server { scheme: Scheme::Http, user, path, .. }, Some(relay)) => {
+        (RemoteLocation::Server { user, path, .. }, Some(relay)) => {
             format!("http://{}127.0.0.1:{}{path}", at(user), relay.port())
         }
         (RemoteLocation::Server { user, host, port, path, .. }, _) => {

@@ -8,8 +8,9 @@
 //!
 //! libgit2 cannot be interrupted while it waits for a server, so every byte of a server goes
 //! through `relay`, which closes the connection at the deadline or at the limit of bytes. HTTPS
-//! relies on libgit2's own limit on silence (`silence`). One case remains: a path on a network file
-//! system that hangs also hangs the caller's blocking thread, as in any program.
+//! without a proxy or a CA of its own relies on libgit2's limit on silence (`silence`). One case
+//! remains: a path on a network file system that hangs also hangs the caller's blocking thread, as
+//! in any program.
 //!
 //! There is one bare mirror and no work tree, so links, submodules, hooks and filters have no
 //! effect. (The exception is the work tree of a person, which [`Desk`] reads in that person's
@@ -51,6 +52,7 @@ mod shorten;
 mod silence;
 mod status;
 mod tree;
+mod upstream;
 mod verify;
 pub mod watch;
 

@@ -9,11 +9,13 @@
 
 use std::{
     io::{self, Read, Write},
-    net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs},
+    net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
 };
+
+use super::upstream::{Route, is_certificate_error};
 
 /// Bytes that are copied at once; one TCP window on a LAN.
 const COPY_BYTES: usize = 64 << 10;
@@ -45,10 +47,8 @@ pub(super) enum Speech {
 /// The server to which the relay connects.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
-    /// Name or address, without brackets.
-    pub(super) host: String,
-    /// TCP port.
-    pub(super) port: u16,
+    /// How the server is reached.
+    pub(super) route: Route,
     /// The protocol on the loopback side.
     pub(super) speech: Speech,
 }
@@ -73,6 +73,7 @@ struct State {
     cut: Option<CutReason>,
     bytes: u64,
     failure: Option<String>,
+    certificate_error: Option<String>,
     streams: Vec<TcpStream>,
 }
 
@@ -104,6 +105,11 @@ impl Relay {
     /// The message of the error on the way to the server.
     pub(super) fn failure(&self) -> Option<String> {
         self.shared.lock().failure.clone()
+    }
+
+    /// The reason why the server's TLS certificate was refused.
+    pub(super) fn certificate_error(&self) -> Option<String> {
+        self.shared.lock().certificate_error.clone()
     }
 }
 
@@ -194,6 +200,9 @@ fn accept(listener: &TcpListener, shared: &Arc<RelayState>) {
         let connection = Arc::clone(shared);
         let serving = spawn("git-relay", move || {
             if let Err(cause) = serve(&client, &connection) {
+                if is_certificate_error(&cause) {
+                    connection.lock().certificate_error = Some(cause.to_string());
+                }
                 connection.fail(cause.to_string());
             }
             client.shutdown(Shutdown::Both).ok();
@@ -209,14 +218,15 @@ fn serve(client: &TcpStream, shared: &Arc<RelayState>) -> io::Result<()> {
     if !shared.adopt(client)? {
         return Ok(());
     }
-    let server = connect(shared)?;
-    if !shared.adopt(&server)? {
+    let socket = shared.target.route.connect(shared.until)?;
+    if !shared.adopt(&socket)? {
         return Ok(());
     }
+    let server = Arc::new(shared.target.route.establish(socket)?);
     let to_client = client.try_clone()?;
-    let (from_server, down) = (server.try_clone()?, Arc::clone(shared));
+    let (from_server, down) = (Arc::clone(&server), Arc::clone(shared));
     spawn("git-relay", move || {
-        let ended = copy(&from_server, &to_client, |bytes| down.allow(bytes));
+        let ended = copy(&*from_server, &to_client, |bytes| down.allow(bytes));
         if let Ok(false) = ended {
             down.cut(CutReason::Oversized);
         }
@@ -224,12 +234,12 @@ fn serve(client: &TcpStream, shared: &Arc<RelayState>) -> io::Result<()> {
     })?;
     // An error here means that one side closed: the other thread and libgit2 see the end of the
     // stream.
-    copy(client, &server, |bytes| {
+    copy(client, &*server, |bytes| {
         name_server(bytes, shared);
         true
     })
     .ok();
-    server.shutdown(Shutdown::Write)
+    server.socket.shutdown(Shutdown::Write)
 }
 
 fn elsewhere(address: &str) -> io::Error {
@@ -240,6 +250,7 @@ fn elsewhere(address: &str) -> io::Error {
 
 /// Puts the server's name into the `Host` header of an HTTP request, in place of the relay's port.
 /// libgit2 sends the head of a request separately and at once, so it is at the beginning of a read.
+/// A proxy that forwards the request also gets the whole URL and its credentials.
 fn name_server(bytes: &mut Vec<u8>, shared: &RelayState) {
     let head = bytes.starts_with(b"GET ") || bytes.starts_with(b"POST ");
     if shared.target.speech != Speech::Http || !head {
@@ -248,35 +259,21 @@ fn name_server(bytes: &mut Vec<u8>, shared: &RelayState) {
     let ours = format!("\r\nHost: {}\r\n", shared.address);
     let found = bytes.windows(ours.len()).position(|window| window == ours.as_bytes());
     if let Some(at) = found {
-        let Target { host, port, .. } = &shared.target;
-        let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-        let port = if *port == 80 { String::new() } else { format!(":{port}") };
-        let theirs = format!("\r\nHost: {host}{port}\r\n").into_bytes();
-        bytes.splice(at..at + ours.len(), theirs);
-    }
-}
-
-/// Connects to the first address that answers in time.
-fn connect(shared: &RelayState) -> io::Result<TcpStream> {
-    let target = &shared.target;
-    let mut last = io::Error::other("its name has no address");
-    for address in (target.host.as_str(), target.port).to_socket_addrs()? {
-        let left = shared.until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            break;
-        }
-        match TcpStream::connect_timeout(&address, left) {
-            Ok(stream) => return Ok(stream),
-            Err(cause) => last = cause,
+        let route = &shared.target.route;
+        let authority = route.authority();
+        let login = route.forwarder().map(|proxy| proxy.authorization_line()).unwrap_or_default();
+        bytes.splice(at..at + ours.len(), format!("\r\nHost: {authority}\r\n{login}").into_bytes());
+        if route.forwarder().is_some() {
+            let path = if bytes.starts_with(b"GET ") { "GET ".len() } else { "POST ".len() };
+            bytes.splice(path..path, format!("http://{authority}").into_bytes());
         }
     }
-    Err(last)
 }
 
 /// Copies bytes until the end, and passes them to `look`; returns false when `look` does.
 fn copy(
-    mut from: &TcpStream,
-    mut to: &TcpStream,
+    mut from: impl Read,
+    mut to: impl Write,
     look: impl Fn(&mut Vec<u8>) -> bool,
 ) -> io::Result<bool> {
     let mut buffer = vec![0; COPY_BYTES];

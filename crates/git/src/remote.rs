@@ -1,8 +1,12 @@
 //! The address of a repository and its credentials; hostile addresses and names are refused here.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use model::CommitId;
+use trust::{ProxySettings, TrustAnchors};
 
 use super::error::{Error, Result};
 
@@ -28,6 +32,10 @@ pub struct Remote {
     pub auth: Auth,
     /// Most bytes that one exchange may receive; [`RECEIVED_BYTES_MAX`] by default.
     pub received_bytes_max: u64,
+    /// The certificates by which an `https://` server is trusted; the machine's by default.
+    pub anchors: TrustAnchors,
+    /// The HTTP proxies; those of the environment by default.
+    pub proxies: Arc<ProxySettings>,
 }
 
 /// The reference with the desired state.
@@ -121,8 +129,14 @@ impl Reference {
 impl Remote {
     /// A remote with the default limit of bytes, checked.
     pub fn new(url: impl Into<String>, reference: Reference, auth: Auth) -> Result<Self> {
-        let remote =
-            Self { url: url.into(), reference, auth, received_bytes_max: RECEIVED_BYTES_MAX };
+        let remote = Self {
+            url: url.into(),
+            reference,
+            auth,
+            received_bytes_max: RECEIVED_BYTES_MAX,
+            anchors: TrustAnchors::System,
+            proxies: ProxySettings::from_environment(),
+        };
         remote.check()?;
         Ok(remote)
     }
@@ -161,6 +175,17 @@ pub(super) enum Scheme {
     Http,
     Https,
     Ssh,
+}
+
+impl Scheme {
+    /// The scheme as in a URL.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Https => "https",
+            Self::Ssh => "ssh",
+        }
+    }
 }
 
 impl RemoteLocation {

@@ -1,8 +1,8 @@
 //! How long libgit2 waits for a silent server.
 //!
-//! The relay ends every conversation over SSH and HTTP at its deadline. HTTPS does not use the
-//! relay (`exchange` has the reason), so libgit2's own limit applies there. It is one setting for
-//! the whole process, and it needs the only unsafe code of mainstay.
+//! The relay ends every conversation over SSH and HTTP at its deadline. Direct HTTPS does not use
+//! the relay (`exchange` has the reason), so libgit2's own limit applies there. It is one setting
+//! for the whole process, and it needs the only unsafe code of mainstay.
 
 use std::sync::Once;
 

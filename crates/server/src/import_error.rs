@@ -49,7 +49,9 @@ pub(super) fn reason_of(error: &Error) -> &'static str {
         Error::Git(git::Error::Url { .. } | git::Error::Reference { .. }) => "InvalidConfiguration",
         Error::Git(git::Error::Unreachable { .. }) | Error::Base(_) => "Unreachable",
         Error::Git(git::Error::Timeout { .. }) => "Timeout",
-        Error::Git(git::Error::Denied { .. }) => "AuthenticationFailed",
+        Error::Git(git::Error::Denied { .. } | git::Error::Certificate { .. }) => {
+            "AuthenticationFailed"
+        }
         Error::Git(git::Error::Missing { .. }) => "ReferenceMissing",
         Error::Git(git::Error::Corrupt { .. }) => "Corrupt",
         Error::Git(git::Error::Oversized { .. }) => "TooLarge",

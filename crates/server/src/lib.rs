@@ -94,7 +94,7 @@ use state::{Command, MAIN_SOURCE};
 use supervisor::CriticalTasks;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
-use trust::KeyFiles;
+use trust::{KeyFiles, TrustAnchors};
 
 pub use backup::{Backup, BackupError, PATH as BACKUP_PATH};
 pub use begin::{FirstCommit, begin, own_branch};
@@ -547,7 +547,16 @@ fn deadlines(config: &SourceConfig) -> Result<(), Error> {
 }
 
 fn remote(config: &SourceConfig) -> Result<Remote, Error> {
-    Ok(Remote::new(config.url.clone(), reference(&config.reference)?, auth(config)?)?)
+    let remote = Remote::new(config.url.clone(), reference(&config.reference)?, auth(config)?)?;
+    let anchors = TrustAnchors::file_or_system(config.ca_file.as_deref());
+    if config.ca_file.is_some() {
+        let wrong = |why: String| Error::Config(format!("source.caFile: {why}"));
+        if !config.url.starts_with("https://") {
+            return Err(wrong("it applies only to https://; remove it".to_owned()));
+        }
+        anchors.client().map_err(|error| wrong(error.to_string()))?;
+    }
+    Ok(Remote { anchors, ..remote })
 }
 
 async fn open_mirror(

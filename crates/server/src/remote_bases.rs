@@ -50,6 +50,7 @@ impl Failure {
             | E::Reference { .. }
             | E::Argument { .. }
             | E::Denied { .. }
+            | E::Certificate { .. }
             | E::Missing { .. }
             | E::Oversized { .. } => Self::Never(error.to_string()),
             _ => Self::Later(error.to_string()),

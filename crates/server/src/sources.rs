@@ -23,6 +23,9 @@ use super::{
 /// The folder with the mirrors of these sources, in the folder of the server.
 const FOLDER: &str = "sources";
 
+/// The key of a source's Secret with the certificates by which its host is trusted.
+const CA_KEY: &str = "ca.crt";
+
 /// The sources that `GitSource` objects define.
 pub(super) struct Sources {
     store: Store,
@@ -188,7 +191,11 @@ impl Sources {
             false => reference(&spec.reference).map_err(|e| e.to_string())?,
         };
         let auth = self.auth(name, wanted)?;
-        let remote = Remote::new(spec.url.clone(), reference, auth).map_err(|e| e.to_string())?;
+        let mut remote =
+            Remote::new(spec.url.clone(), reference, auth).map_err(|e| e.to_string())?;
+        if let Some(pem) = wanted.secret.as_ref().and_then(|data| data.get(CA_KEY)) {
+            remote.anchors = trust::TrustAnchors::Pem(pem.clone());
+        }
         if remote.local_path().is_some() && !self.local {
             return Err("spec.url: file:// names a folder of the servers, which Git may only do \
                         where the main source is one: use https:// or ssh://"
@@ -222,6 +229,9 @@ impl Sources {
             let known_hosts = text("known_hosts").transpose()?.unwrap_or_default();
             let private_key = PrivateKey::Text(identity + "\n");
             return Ok(Auth::Key { private_key, passphrase: None, known_hosts });
+        }
+        if data.keys().eq([CA_KEY]) {
+            return Ok(Auth::None);
         }
         let password = text("password")
             .transpose()?

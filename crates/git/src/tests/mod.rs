@@ -9,6 +9,7 @@ mod folders;
 mod heads;
 mod local_commits;
 mod packing;
+mod proxies;
 mod reading;
 mod receiving;
 mod remotes;
