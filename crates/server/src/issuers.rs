@@ -11,13 +11,16 @@ use std::{
 
 use api::User;
 use config::{AuthenticationConfig, JwtAuthenticator, JwtRules, JwtUser};
-use hyper::{StatusCode, Uri};
+use hyper::{StatusCode, Uri, header};
 use report::Sample;
 use rustls::ClientConfig;
 use serde::Deserialize;
 use trust::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken, TrustAnchors};
 
-use super::{Error, clock, remote_file::ask};
+use super::{
+    Error, clock,
+    remote_file::{REDIRECTS_MAX, ask, redirect_target},
+};
 
 /// Time after which the keys of a provider are fetched again, so that a removed one ends.
 const FRESH: Duration = Duration::from_secs(3600);
@@ -235,16 +238,54 @@ impl KeySource {
         IssuerKeys::read(&keys).map_err(|why| format!("{}: {why}", found.jwks_uri))
     }
 
+    /// Reads a document. Redirects are followed as long as they lead to `https://`.
     async fn read(&self, url: &str, until: Instant) -> Result<Vec<u8>, String> {
-        let place: Uri = url.parse().map_err(|error| format!("{url:?}: {error}"))?;
-        if place.scheme_str() != Some("https") {
-            return Err(format!("{url:?} is not https://"));
+        let mut url = url.to_owned();
+        for _ in 0..=REDIRECTS_MAX {
+            let place: Uri = url.parse().map_err(|error| format!("{url:?}: {error}"))?;
+            if place.scheme_str() != Some("https") {
+                return Err(format!("{url:?} is not https://"));
+            }
+            let answer = ask(&place, Some(self.tls.clone()), until, DOCUMENT_BYTES_MAX).await;
+            let answer = answer.map_err(|error| format!("{url}: {error}"))?;
+            let location = answer.headers.get(header::LOCATION).and_then(|to| to.to_str().ok());
+            match (answer.status, location) {
+                (StatusCode::OK, _) => {
+                    return answer.body().map_err(|error| format!("{url}: {error}"));
+                }
+                (status, Some(to)) if status.is_redirection() => url = redirect_target(&place, to),
+                (status, _) => return Err(format!("{url}: it answered {status}")),
+            }
         }
-        let answer = ask(&place, Some(self.tls.clone()), until, DOCUMENT_BYTES_MAX).await;
-        let answer = answer.map_err(|error| format!("{url}: {error}"))?;
-        match answer.status {
-            StatusCode::OK => answer.body().map_err(|error| format!("{url}: {error}")),
-            status => Err(format!("{url}: it answered {status}")),
-        }
+        Err(format!("{url}: it redirects more than {REDIRECTS_MAX} times"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mock_host::{MockHost, response};
+
+    #[tokio::test]
+    async fn redirects_are_followed_within_https_and_a_limit() {
+        let host = MockHost::https(|request| {
+            let redirect = |to: &str| response("302 Found", &format!("location: {to}\r\n"), "");
+            match request.split(' ').nth(1).unwrap() {
+                "/moved" => redirect("/v2/moved?from=https://a"),
+                "/v2/moved?from=https://a" => redirect("keys"),
+                "/v2/keys" => response("200 OK", "", "keys"),
+                "/plain" => redirect("http://127.0.0.1/keys"),
+                _ => redirect("/loop"),
+            }
+        })
+        .await;
+        let (issuer, document, known, last) = Default::default();
+        let source =
+            KeySource { issuer, document, tls: host.anchors.client().unwrap(), known, last };
+        let until = Instant::now() + Duration::from_secs(60);
+        let read = async |path: &str| source.read(&format!("{}{path}", host.url), until).await;
+        assert_eq!(read("/moved").await.unwrap(), b"keys");
+        assert!(read("/plain").await.unwrap_err().ends_with("is not https://"));
+        assert!(read("/loop").await.unwrap_err().ends_with("more than 5 times"));
     }
 }

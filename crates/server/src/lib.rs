@@ -41,6 +41,8 @@ mod keys;
 mod listen;
 mod machine;
 mod members;
+#[cfg(test)]
+mod mock_host;
 mod nudge;
 mod presence;
 mod preview;

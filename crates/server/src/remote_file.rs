@@ -14,7 +14,7 @@ use trust::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 use super::remote_bases::Failure;
 
 /// Most redirects of one URL; the hosts of releases use one or two.
-const REDIRECTS_MAX: usize = 5;
+pub(super) const REDIRECTS_MAX: usize = 5;
 
 /// Seconds that a connection may take.
 const CONNECT_SECONDS_MAX: u64 = 10;
@@ -55,14 +55,10 @@ async fn follow(bases: &Bases, url: &str, until: Instant) -> Result<Vec<u8>, Fai
         let head = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
         match answer.status {
             status if status.is_redirection() => {
-                let to = head(header::LOCATION).unwrap_or_default();
-                url = match to.strip_prefix('/') {
-                    Some(path) if !path.starts_with('/') => {
-                        let host = place.authority().map_or("", |host| host.as_str());
-                        format!("{}://{host}{to}", place.scheme_str().unwrap_or("https"))
-                    }
-                    _ => to.to_owned(),
-                };
+                let to = head(header::LOCATION);
+                let to =
+                    to.ok_or_else(|| Failure::Never(problem("its redirect has no Location")))?;
+                url = redirect_target(&place, to);
             }
             status if status.is_success() => {
                 if head(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html")) {
@@ -100,4 +96,23 @@ pub(super) async fn ask(
         bytes,
     };
     ExternalClient::new(tls).ask(request, limits).await
+}
+
+/// The URL that the `Location` of a response to `from` names.
+pub(super) fn redirect_target(from: &Uri, location: &str) -> String {
+    let scheme = from.scheme_str().unwrap_or("https");
+    let host = from.authority().map_or("", |host| host.as_str());
+    let has_scheme = location.split(['/', '?']).next().is_some_and(|first| first.contains(':'));
+    if has_scheme {
+        location.to_owned()
+    } else if location.starts_with("//") {
+        format!("{scheme}:{location}")
+    } else if location.starts_with('/') {
+        format!("{scheme}://{host}{location}")
+    } else if location.starts_with('?') {
+        format!("{scheme}://{host}{}{location}", from.path())
+    } else {
+        let directory = from.path().rsplit_once('/').map_or("", |(directory, _)| directory);
+        format!("{scheme}://{host}{directory}/{location}")
+    }
 }
