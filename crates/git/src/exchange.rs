@@ -59,6 +59,8 @@ pub(super) struct Exchange<'a> {
 pub(super) struct Talk {
     cut: Option<CutReason>,
     distrust: Option<String>,
+    /// The reason why a rotating password was not available.
+    password_failure: Option<String>,
     attempts: u32,
     /// The output of the remote's hooks.
     pub(super) words: String,
@@ -233,6 +235,17 @@ impl<'a> Exchange<'a> {
             {
                 Cred::userpass_plaintext(user, password)
             }
+            Auth::Rotating { user, password }
+                if allowed.contains(CredentialType::USER_PASS_PLAINTEXT) =>
+            {
+                match password.current() {
+                    Ok(password) => Cred::userpass_plaintext(user, &password),
+                    Err(cause) => {
+                        self.talk.borrow_mut().password_failure = Some(cause.to_string());
+                        no("the password is not available")
+                    }
+                }
+            }
             Auth::Key { private_key, passphrase, .. }
                 if allowed.contains(CredentialType::SSH_KEY) =>
             {
@@ -295,6 +308,10 @@ impl<'a> Exchange<'a> {
         if let Some(reason) = &talk.distrust {
             return Error::Denied { url, reason: reason.clone() };
         }
+        // The remote has refused nothing, so a push must not count as rejected.
+        if let Some(reason) = &talk.password_failure {
+            return Error::Unreachable { url, reason: reason.clone() };
+        }
         match cut {
             Some(CutReason::Deadline) => {
                 return Error::Timeout { url, after: self.deadline.within };
@@ -336,6 +353,10 @@ impl<'a> Exchange<'a> {
             return Error::Denied { url, reason: owner_advice(path) };
         }
         if denied {
+            // libgit2's message when a host refuses a password without asking for another one.
+            let is_refusal = words.contains("we do not support") && self.talk.borrow().attempts > 0;
+            let words =
+                if is_refusal { "it does not accept the configured credentials" } else { &words };
             let reason = format!("{words}; check the configured credentials and their rights");
             return Error::Denied { url, reason };
         }

@@ -69,7 +69,7 @@ pub use mirror::{Fetched, Mirror, Reader, Relation};
 pub use pack::{LOOSE_OBJECTS_MAX, PACKS_MAX};
 pub use publish::{PUSH_ATTEMPTS_MAX, Pushed};
 pub use receive::{PUSH_BYTES_MAX, pack_push};
-pub use remote::{Auth, PrivateKey, RECEIVED_BYTES_MAX, Reference, Remote};
+pub use remote::{Auth, PasswordSource, PrivateKey, RECEIVED_BYTES_MAX, Reference, Remote};
 pub use status::StatusCommit;
 pub use tree::{
     At, BlobId, COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, COMMIT_PROBLEMS_MAX, FILE_BYTES_MAX, File,

@@ -64,6 +64,13 @@ pub enum Auth {
         /// The password or token.
         password: String,
     },
+    /// HTTP basic authentication with a password that changes, such as a token that expires.
+    Rotating {
+        /// The user name.
+        user: String,
+        /// Asked for each connection.
+        password: Arc<dyn PasswordSource>,
+    },
     /// An SSH key, and the hosts to which it may connect.
     Key {
         /// The private key (OpenSSH or PEM).
@@ -73,6 +80,12 @@ pub enum Auth {
         /// Text of a `known_hosts` file (`ssh-keyscan HOST`). Other hosts are refused.
         known_hosts: String,
     },
+}
+
+/// Provides the password of [`Auth::Rotating`].
+pub trait PasswordSource: Send + Sync {
+    /// The password that is valid now. May block. The error must not contain a secret.
+    fn current(&self) -> std::io::Result<String>;
 }
 
 /// The place of a private key for SSH. `Debug` never shows the key.
@@ -98,6 +111,7 @@ impl std::fmt::Debug for Auth {
         match self {
             Auth::None => f.write_str("None"),
             Auth::Password { user, .. } => write!(f, "Password {{ user: {user:?} }}"),
+            Auth::Rotating { user, .. } => write!(f, "Rotating {{ user: {user:?} }}"),
             Auth::Key { private_key, .. } => write!(f, "Key {{ private_key: {private_key:?} }}"),
         }
     }

@@ -44,6 +44,7 @@ mod members;
 #[cfg(test)]
 mod mock_host;
 mod nudge;
+mod password_file;
 mod presence;
 mod preview;
 mod read_commit;
@@ -88,6 +89,7 @@ use futures_util::future::BoxFuture;
 use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
 use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
 use model::{CommitId, text};
+use password_file::PasswordFile;
 use plan::cluster::server_node::ServerMachine;
 use presence::NodePages;
 use raft::{Node, TlsDial};
@@ -603,9 +605,9 @@ fn auth(config: &SourceConfig) -> Result<Auth, Error> {
         return Ok(Auth::Key { private_key, passphrase: None, known_hosts });
     }
     Ok(match &config.password_file {
-        Some(path) => Auth::Password {
+        Some(path) => Auth::Rotating {
             user: config.username.clone().unwrap_or_else(|| "git".to_owned()),
-            password: read("source.passwordFile", path)?.trim_end().to_owned(),
+            password: Arc::new(PasswordFile::open(path)?),
         },
         None => Auth::None,
     })

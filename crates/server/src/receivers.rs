@@ -6,6 +6,7 @@
 //! acknowledged is sent again with the same id.
 
 use std::{
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -18,6 +19,7 @@ use config::NotifyConfig;
 use hyper::{Request, StatusCode, Uri, header};
 use kinds::NoticeKind;
 use lead::{NoticeWork, Notifier};
+use report::NoticeRequest;
 use rustls::ClientConfig;
 use state::{Command, Notice, View};
 use tokio_util::sync::CancellationToken;
@@ -46,9 +48,15 @@ pub(super) struct Receiver {
     kind: NoticeKind,
     url: Uri,
     context: String,
+    token_file: Option<PathBuf>,
+    secret_file: Option<PathBuf>,
+    client: ExternalClient,
+}
+
+/// The contents of a receiver's files, which are read for each delivery.
+struct Credentials {
     token: Secret,
     secret: Secret,
-    client: ExternalClient,
 }
 
 /// A secret that no message may contain.
@@ -87,25 +95,31 @@ impl Receiver {
             Some("http") => return Err(wrong("url: a token goes by https:// only".into())),
             _ => return Err(wrong("url: only https:// and http:// are spoken".into())),
         }
-        let read = |field, path: &Option<std::path::PathBuf>| match path {
-            Some(path) => super::read(field, path).map(|text| Secret(text.trim().to_owned())),
-            None => Ok(Secret::default()),
-        };
-        let token = read("notify.tokenFile", &config.token_file)?;
-        if token.0.chars().any(char::is_control) {
-            return Err(wrong("tokenFile: it holds more than one line".into()));
-        }
-        Ok(Self {
+        let receiver = Self {
             name: config.name.clone(),
             kind: config.kind,
             context: config.context.clone().unwrap_or_else(|| "mainstay".to_owned()),
             client: ExternalClient::new(
                 (url.scheme_str() == Some("https")).then(|| tls(config)).transpose()?,
             ),
-            secret: read("notify.secretFile", &config.secret_file)?,
-            token,
+            token_file: config.token_file.clone(),
+            secret_file: config.secret_file.clone(),
             url,
-        })
+        };
+        receiver.credentials().map(|_| receiver)
+    }
+
+    fn credentials(&self) -> Result<Credentials, StartError> {
+        let read = |field, path: &Option<PathBuf>| match path {
+            Some(path) => super::read(field, path).map(|text| Secret(text.trim().to_owned())),
+            None => Ok(Secret::default()),
+        };
+        let token = read("notify.tokenFile", &self.token_file)?;
+        if token.0.chars().any(char::is_control) {
+            let why = format!("notify: {}: tokenFile: it holds more than one line", self.name);
+            return Err(StartError::Config(why));
+        }
+        Ok(Credentials { token, secret: read("notify.secretFile", &self.secret_file)? })
     }
 
     /// Does what [`Notifier`] says whenever this server leads, until `stop`.
@@ -168,9 +182,15 @@ impl Receiver {
     }
 
     async fn tell(&self, view: &View, notice: &Notice) -> Result<(), Failure> {
-        let Answer { status, beginning, .. } = self.post(view, notice).await?;
+        let content = report::notice(view, self.kind, &self.context, notice);
+        self.deliver(content, &report::notice_id(view, notice)).await
+    }
+
+    async fn deliver(&self, content: NoticeRequest, id: &str) -> Result<(), Failure> {
+        let credentials = self.credentials().map_err(|error| Failure::Later(error.to_string()))?;
+        let Answer { status, beginning, .. } = self.post(content, id, &credentials).await?;
         let text = String::from_utf8_lossy(&beginning);
-        let message = format!("it answered {status}: {}", self.redacted(&text));
+        let message = format!("it answered {status}: {}", self.redacted(&text, &credentials));
         match status {
             status if status.is_success() => Ok(()),
             // A malformed request will always be refused, but a wrong credential may be corrected.
@@ -183,12 +203,18 @@ impl Receiver {
         }
     }
 
-    async fn post(&self, view: &View, notice: &Notice) -> Result<Answer, Failure> {
-        let request = self.request(view, notice);
-        let request = request.map_err(|e| Failure::Never(self.redacted(&e.to_string())))?;
+    async fn post(
+        &self,
+        content: NoticeRequest,
+        id: &str,
+        credentials: &Credentials,
+    ) -> Result<Answer, Failure> {
+        let request = self.request(content, id, credentials);
+        let request =
+            request.map_err(|e| Failure::Never(self.redacted(&e.to_string(), credentials)))?;
         let answer = self.client.ask(request, LIMITS).await;
         answer.map_err(|error| {
-            let why = self.redacted(&error.to_string());
+            let why = self.redacted(&error.to_string(), credentials);
             match error {
                 AskError::Malformed(_) => Failure::Never(why),
                 AskError::Unreachable(_) | AskError::Unanswered(_) => Failure::Later(why),
@@ -196,17 +222,21 @@ impl Receiver {
         })
     }
 
-    fn request(&self, view: &View, notice: &Notice) -> anyhow::Result<Request<Bytes>> {
-        let report::NoticeRequest { path, body } =
-            report::notice(view, self.kind, &self.context, notice);
+    fn request(
+        &self,
+        content: NoticeRequest,
+        id: &str,
+        credentials: &Credentials,
+    ) -> anyhow::Result<Request<Bytes>> {
+        let NoticeRequest { path, body } = content;
         let base = self.url.to_string();
         let url =
             if path.is_empty() { base } else { format!("{}{path}", base.trim_end_matches('/')) };
         let mut request = Request::post(url)
             .header(header::USER_AGENT, concat!("mainstay/", env!("CARGO_PKG_VERSION")))
             .header(header::CONTENT_TYPE, "application/json")
-            .header("mainstay-delivery", report::notice_id(view, notice));
-        let token = self.token.0.as_str();
+            .header("mainstay-delivery", id);
+        let token = credentials.token.0.as_str();
         if !token.is_empty() {
             let (name, value) = match self.kind {
                 NoticeKind::Gitlab => ("private-token", token.to_owned()),
@@ -222,20 +252,20 @@ impl Receiver {
                 .header(header::ACCEPT, "application/vnd.github+json")
                 .header("x-github-api-version", "2022-11-28");
         }
-        if !self.secret.0.is_empty() {
-            let signed = git::hook::sign(self.secret.0.as_bytes(), body.as_bytes());
+        if !credentials.secret.0.is_empty() {
+            let signed = git::hook::sign(credentials.secret.0.as_bytes(), body.as_bytes());
             request = request.header("x-mainstay-signature-256", signed);
         }
         Ok(request.body(Bytes::from(body))?)
     }
 
     /// A receiver's text, without the secrets.
-    fn redacted(&self, text: &str) -> String {
+    fn redacted(&self, text: &str, credentials: &Credentials) -> String {
         let mut text = text.to_owned();
         // The URLs of chat hooks have the credential in the path.
         let path = self.url.path().to_owned();
-        let path = if self.token.0.is_empty() { path } else { String::new() };
-        for secret in [&self.token.0, &self.secret.0, &path] {
+        let path = if credentials.token.0.is_empty() { path } else { String::new() };
+        for secret in [&credentials.token.0, &credentials.secret.0, &path] {
             if secret.len() > 1 {
                 text = text.replace(secret.as_str(), "(secret)");
             }
@@ -254,4 +284,50 @@ fn tls(config: &NotifyConfig) -> Result<Arc<ClientConfig>, StartError> {
 pub(super) fn is_this_machine(host: &str) -> bool {
     host == "localhost"
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path};
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::mock_host::{MockHost, response};
+
+    /// A receiver at a host, with its token in the file `token` of `dir`.
+    fn receiver(kind: &str, host: &MockHost, dir: &Path) -> Receiver {
+        let TrustAnchors::Pem(pem) = &host.anchors else { panic!("{:?}", host.anchors) };
+        let (ca, token) = (dir.join("ca"), dir.join("token"));
+        fs::write(&ca, pem).unwrap();
+        fs::write(&token, "old").unwrap();
+        let url = format!("{}/project", host.url);
+        let config =
+            json!({ "name": "host", "kind": kind, "url": url, "tokenFile": token, "caFile": ca });
+        Receiver::new(&serde_json::from_value(config).unwrap()).unwrap()
+    }
+
+    async fn deliver(receiver: &Receiver) -> Result<(), Failure> {
+        let content = NoticeRequest { path: "/statuses/1".to_owned(), body: "{}".to_owned() };
+        receiver.deliver(content, "id").await
+    }
+
+    #[tokio::test]
+    async fn the_token_is_read_for_each_delivery() {
+        let host = MockHost::https(|request| {
+            let is_valid = request.contains("authorization: Bearer new\r\n");
+            response(if is_valid { "201 Created" } else { "401 Unauthorized" }, "", "")
+        })
+        .await;
+        let dir = tempfile::tempdir().unwrap();
+        let receiver = receiver("github", &host, dir.path());
+        assert!(matches!(deliver(&receiver).await, Err(Failure::Later(_))));
+        fs::remove_file(dir.path().join("token")).unwrap();
+        assert!(matches!(deliver(&receiver).await, Err(Failure::Later(_))));
+        fs::write(dir.path().join("token"), "new\n").unwrap();
+        deliver(&receiver).await.unwrap();
+        let requests = host.requests();
+        assert_eq!(requests.len(), 2);
+        assert!(requests[1].starts_with("POST /project/statuses/1 HTTP/1.1\r\n"), "{requests:?}");
+    }
 }

@@ -249,6 +249,30 @@ fn wrong_credentials_are_told_apart_from_none() {
     assert!(none.to_string().contains("none are configured"), "{none}");
 }
 
+#[test]
+fn a_rotating_password_is_read_for_each_connection() {
+    struct InFile(std::path::PathBuf);
+    impl crate::PasswordSource for InFile {
+        fn current(&self) -> std::io::Result<String> {
+            fs::read_to_string(&self.0)
+        }
+    }
+    let world = World::new();
+    let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
+    let server = HttpServer::start(&world.root(), Some("ann:new"));
+    let file = world.dir.path().join("token");
+    let password = std::sync::Arc::new(InFile(file.clone()));
+    let auth = Auth::Rotating { user: "ann".into(), password };
+    let remote = Remote::new(server.url("origin.git"), main_branch(), auth).unwrap();
+    let mirror = Mirror::open(world.dir.path().join("mirror"), remote).unwrap();
+    let missing = mirror.fetch(WITHIN).unwrap_err();
+    assert!(!missing.is_rejection() && missing.to_string().contains("No such file"), "{missing}");
+    fs::write(&file, "revoked").unwrap();
+    assert!(matches!(mirror.fetch(WITHIN), Err(Error::Denied { .. })));
+    fs::write(&file, "new").unwrap();
+    assert_eq!(mirror.fetch(WITHIN).unwrap().tip, tip);
+}
+
 /// libgit2 1.9.7 crashes when it follows the second redirect.
 #[test]
 fn a_redirect_is_not_followed_but_told() {
