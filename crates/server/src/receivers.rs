@@ -191,8 +191,17 @@ impl Receiver {
         let Answer { status, beginning, .. } = self.post(content, id, &credentials).await?;
         let text = String::from_utf8_lossy(&beginning);
         let message = format!("it answered {status}: {}", self.redacted(&text, &credentials));
+        let is_gitlab = self.kind == NoticeKind::Gitlab;
         match status {
             status if status.is_success() => Ok(()),
+            // Another update of the commit's status holds GitLab's lock.
+            StatusCode::CONFLICT if is_gitlab => Err(Failure::Later(message)),
+            // The commit is on no branch. A project that the token cannot see gives 404 too.
+            StatusCode::NOT_FOUND
+                if is_gitlab && text.to_lowercase().contains("commit not found") =>
+            {
+                Err(Failure::Never(message))
+            }
             // A malformed request will always be refused, but a wrong credential may be corrected.
             StatusCode::BAD_REQUEST
             | StatusCode::CONFLICT
@@ -310,6 +319,28 @@ mod tests {
     async fn deliver(receiver: &Receiver) -> Result<(), Failure> {
         let content = NoticeRequest { path: "/statuses/1".to_owned(), body: "{}".to_owned() };
         receiver.deliver(content, "id").await
+    }
+
+    /// Must not happen: a commit that was force-pushed away blocks all later statuses.
+    #[tokio::test]
+    async fn gitlab_is_retried_for_a_lock_but_not_for_a_missing_commit() {
+        for (kind, status, body, is_retried) in [
+            (
+                "gitlab",
+                "404 Not Found",
+                r#"{"message":"404 References for commit Not Found"}"#,
+                false,
+            ),
+            ("gitlab", "404 Not Found", r#"{"message":"404 Commit Not Found"}"#, false),
+            ("gitlab", "404 Not Found", r#"{"message":"404 Project Not Found"}"#, true),
+            ("gitlab", "409 Conflict", "", true),
+            ("webhook", "409 Conflict", "", false),
+        ] {
+            let host = MockHost::https(move |_| response(status, "", body)).await;
+            let dir = tempfile::tempdir().unwrap();
+            let failure = deliver(&receiver(kind, &host, dir.path())).await.unwrap_err();
+            assert_eq!(matches!(failure, Failure::Later(_)), is_retried, "{kind}: {failure:?}");
+        }
     }
 
     #[tokio::test]
