@@ -37,6 +37,8 @@ pub(crate) struct Book {
     pub(crate) accounts: Vec<Value>,
     /// The hosts of each order.
     pub(crate) orders: Vec<Vec<String>>,
+    /// Whether the server has lost its account, as after a reset.
+    pub(crate) forgets_account: bool,
     nonces: BTreeSet<String>,
     thumbprint: String,
     /// The hosts that gave the right answer, and those that did not.
@@ -155,6 +157,10 @@ async fn account(State(authority): State<Shared>, Json(body): Json<Value>) -> Re
 
 async fn order(State(authority): State<Shared>, Json(body): Json<Value>) -> Response {
     let (_, payload) = open(&authority, &body);
+    if std::mem::take(&mut authority.book.lock().unwrap().forgets_account) {
+        let problem = json!({ "type": "urn:ietf:params:acme:error:accountDoesNotExist" });
+        return authority.answer(StatusCode::BAD_REQUEST, "", Json(problem));
+    }
     let hosts = payload["identifiers"].as_array().unwrap().iter();
     let hosts = hosts.map(|host| host["value"].as_str().unwrap().to_owned()).collect();
     let mut book = authority.book.lock().unwrap();

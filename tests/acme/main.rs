@@ -179,6 +179,21 @@ async fn an_ingress_that_asks_gets_a_certificate() {
     assert_eq!(book.accounts[0]["termsOfServiceAgreed"], true);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_that_the_server_has_lost_is_registered_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (proxy, node) = (Proxy::start().await, NodeName::new("edge"));
+    let authority = Authority::start(Some(proxy.http)).await;
+    authority.book.lock().unwrap().forgets_account = true;
+    let server = server(dir.path(), &authority, &node).await;
+    proxy.follow(&server, &node);
+    let mut views = server.store().views();
+    let stored = views.wait_for(|view| view.object(&secret()).is_some());
+    timeout(DEADLINE, stored).await.expect("no certificate").unwrap();
+    server.stop().await;
+    assert_eq!(authority.book.lock().unwrap().accounts.len(), 2);
+}
+
 /// Must not happen: repeated orders without a pause for a host that cannot be reached.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_that_leads_nowhere_is_told_and_left_for_a_while() {
@@ -199,7 +214,7 @@ async fn a_host_that_leads_nowhere_is_told_and_left_for_a_while() {
     assert!(text.starts_with(expected), "{text}");
     // The next attempt is due in a quarter of an hour, but each change of the cluster causes a
     // check.
-    let (due, wake) = mainstay::plan::acme::due(&view, view.applied_at());
+    let (due, wake) = mainstay::plan::acme::due(&view, &authority.directory(), view.applied_at());
     assert!(due.is_empty() && wake.is_some());
     assert_eq!(authority.book.lock().unwrap().orders.len(), 1);
     server.stop().await;

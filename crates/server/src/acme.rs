@@ -3,25 +3,31 @@
 //! `plan::acme` finds the certificates that are due and stores the results; nodes answer the
 //! challenges of the ACME server (RFC 8555, HTTP-01). Orders are rare, so one runs at a time.
 
-use std::{collections::BTreeMap, future::Future, pin::Pin, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use axum::body::Bytes;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use config::AcmeConfig;
-use hyper::{Request, Uri};
+use hyper::{Request, Uri, header};
 use instant_acme::{
     Account, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType,
     ExternalAccountKey, HttpClient, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
     RetryPolicy,
 };
-use model::Revision;
+use model::{Revision, Timestamp};
 use plan::acme::{self, CertificateOrder};
 use state::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use trust::{ExternalClient, TrustAnchors};
 
-use super::{Error, Store, clock, dispatch::Dispatch, receivers::is_this_machine};
+use super::{Error, Store, acme_timing, clock, dispatch::Dispatch, receivers::is_this_machine};
 
 /// The longest time for one answer of the ACME server.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -39,6 +45,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The longest time between two checks while the cluster does not change.
 const LOOK_MAX: Duration = Duration::from_secs(3600);
 
+/// Seconds between two requests for a certificate's renewal information, as Let's Encrypt asks.
+const RENEWAL_CHECK_SECONDS: i64 = 6 * 3600;
+
+/// The type of the problem with which an ACME server refuses an account that it does not know.
+const UNKNOWN_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
+
 /// An ACME server, and the data for the cluster's account there.
 pub(super) struct Acme {
     directory: String,
@@ -49,21 +61,31 @@ pub(super) struct Acme {
 
 /// Sends requests to the ACME server.
 #[derive(Clone)]
-struct Http(ExternalClient);
+struct Http {
+    client: ExternalClient,
+    /// The latest `Retry-After` of a refusal; the ACME library does not return it.
+    retry_after: Arc<Mutex<Option<Timestamp>>>,
+}
 
 impl HttpClient for Http {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
-        let client = self.0.clone();
+        let Self { client, retry_after } = self.clone();
         Box::pin(async move {
             let other = |why: String| instant_acme::Error::Other(why.into());
             let address = request.uri().authority().map(ToString::to_string).unwrap_or_default();
             let answering = client.send(request, ANSWER_MAX);
             let late = |_| other(format!("{address} did not answer within {ANSWER_MAX:?}"));
             let response = timeout(ANSWER_MAX, answering).await.map_err(late)?;
-            Ok(BytesResponse::from(response.map_err(|e| other(format!("{address}: {e}")))?))
+            let response = response.map_err(|e| other(format!("{address}: {e}")))?;
+            let wait = response.headers().get(header::RETRY_AFTER).and_then(|v| v.to_str().ok());
+            if let Some(wait) = wait.filter(|_| !response.status().is_success()) {
+                let at = acme_timing::retry_after(wait, clock::now());
+                *retry_after.lock().unwrap_or_else(PoisonError::into_inner) = at;
+            }
+            Ok(BytesResponse::from(response))
         })
     }
 }
@@ -101,23 +123,33 @@ impl Acme {
             directory,
             contact: config.email.as_ref().map(|email| format!("mailto:{email}")),
             external: external.transpose()?,
-            http: Http(ExternalClient::new(tls)),
+            http: Http { client: ExternalClient::new(tls), retry_after: Arc::default() },
         }))
     }
 
     /// Orders the certificates that are due, until `stop`.
     pub(super) async fn run(self, store: Store, agents: Dispatch, stop: CancellationToken) {
         let (mut views, mut roles) = (store.views(), store.roles());
+        let mut check_renewals_at = Timestamp(0);
         loop {
             let view = views.borrow_and_update().clone();
             let is_leader = roles.borrow_and_update().is_leader;
             let now = clock::now();
-            let (orders, wake) = if is_leader { acme::due(&view, now) } else { Default::default() };
+            let (orders, wake) =
+                if is_leader { acme::due(&view, &self.directory, now) } else { Default::default() };
             drop(view);
             if let Some(order) = orders.first() {
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = self.fill(&store, &agents, order) => {}
+                }
+                continue;
+            }
+            if is_leader && now >= check_renewals_at {
+                check_renewals_at = now.plus_seconds(RENEWAL_CHECK_SECONDS);
+                tokio::select! {
+                    () = stop.cancelled() => return,
+                    () = self.check_renewals(&store) => {}
                 }
                 continue;
             }
@@ -140,6 +172,35 @@ impl Acme {
         }
     }
 
+    /// Advances the renewals that the ACME server wants earlier, as for a revoked certificate.
+    async fn check_renewals(&self, store: &Store) {
+        let issued = acme::issued(&store.view(), &self.directory, clock::now());
+        if issued.is_empty() {
+            return;
+        }
+        let client = &self.http.client;
+        let endpoint = match acme_timing::renewal_endpoint(client, &self.directory).await {
+            Ok(Some(endpoint)) => endpoint,
+            Ok(None) => return,
+            Err(error) => return tracing::warn!(event = "no renewal information", %error),
+        };
+        for (order, chain) in issued {
+            let Some(id) = trust::renewal_id(&chain) else { continue };
+            match acme_timing::renewal_time(client, &endpoint, &id).await {
+                Ok(at) => {
+                    write(store, acme::advance_renewal(&store.view(), &order, at)).await;
+                }
+                Err(error) => {
+                    tracing::warn!(event = "no renewal information", secret = %order.secret, %error);
+                    // Orders wait meanwhile, so a silent server is not asked for each certificate.
+                    if error.is::<trust::AskError>() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
     /// Orders one certificate, and stores the result.
     async fn fill(&self, store: &Store, agents: &Dispatch, order: &CertificateOrder) {
         let secret = &order.secret;
@@ -151,11 +212,13 @@ impl Acme {
         tracing::info!(event = "certificate ordered", %secret);
         let ordering = timeout(ORDER_MAX, self.order(store, agents, order)).await;
         let outcome = ordering.unwrap_or_else(|_| Err("the order took too long".to_owned()));
+        let retry_after =
+            self.http.retry_after.lock().unwrap_or_else(PoisonError::into_inner).take();
         let commands = match &outcome {
             Ok((chain, key)) => acme::finish(&store.view(), order, chain, key),
             Err(why) => {
                 tracing::warn!(event = "certificate not issued", %secret, why);
-                acme::fail(&store.view(), order, why)
+                acme::fail(&store.view(), order, why, retry_after)
             }
         };
         write(store, commands).await;
@@ -174,9 +237,17 @@ impl Acme {
                  one by one, or bring the Secret"
             ));
         }
-        let account = self.account(store).await?;
         let hosts: Vec<Identifier> = order.hosts.iter().cloned().map(Identifier::Dns).collect();
-        let mut order = account.new_order(&NewOrder::new(&hosts)).await.map_err(words)?;
+        let new = NewOrder::new(&hosts);
+        let mut order = match self.account(store).await?.new_order(&new).await {
+            Err(instant_acme::Error::Api(problem))
+                if problem.r#type.as_deref() == Some(UNKNOWN_ACCOUNT) =>
+            {
+                tracing::warn!(event = "ACME account unknown, registering again");
+                self.register(store).await?.new_order(&new).await.map_err(words)?
+            }
+            order => order.map_err(words)?,
+        };
         let mut answers = BTreeMap::new();
         let mut all = order.authorizations();
         while let Some(next) = all.next().await {
@@ -214,12 +285,28 @@ impl Acme {
             let value: Option<serde_json::Value> = serde_json::from_str(text).ok();
             value.is_some_and(|value| value["directory"] == self.directory.as_str())
         };
-        let builder = || Account::builder_with_http(Box::new(self.http.clone()));
-        if let Some(known) = known.filter(is_here)
-            && let Ok(credentials) = serde_json::from_str::<AccountCredentials>(&known)
-        {
-            return builder().from_credentials(credentials).await.map_err(words);
+        let stored = known
+            .filter(is_here)
+            .and_then(|text| Some((serde_json::from_str::<AccountCredentials>(&text).ok()?, text)));
+        let Some((credentials, text)) = stored else { return self.register(store).await };
+        let builder = Account::builder_with_http(Box::new(self.http.clone()));
+        let account = builder.from_credentials(credentials).await.map_err(words)?;
+        let wanted = self.contact.as_deref().unwrap_or_default();
+        if acme::contact(&store.view()) != wanted {
+            // A certificate does not depend on the contact; the next order tries again.
+            match account.update_contacts(self.contact.as_deref().as_slice()).await {
+                Ok(()) => {
+                    write(store, acme::keep_account(&store.view(), &text, wanted)).await;
+                }
+                Err(error) => tracing::warn!(event = "ACME contact not updated", %error),
+            }
         }
+        Ok(account)
+    }
+
+    /// Creates an account, and stores it in place of any other.
+    async fn register(&self, store: &Store) -> Result<Account, String> {
+        let builder = Account::builder_with_http(Box::new(self.http.clone()));
         let contact: Vec<&str> = self.contact.as_deref().into_iter().collect();
         let new = NewAccount {
             contact: &contact,
@@ -228,10 +315,10 @@ impl Acme {
         };
         let external = self.external.as_ref();
         let external = external.map(|(id, key)| ExternalAccountKey::new(id.clone(), key));
-        let creating = builder().create(&new, self.directory.clone(), external.as_ref());
+        let creating = builder.create(&new, self.directory.clone(), external.as_ref());
         let (account, credentials) = creating.await.map_err(words)?;
         let text = serde_json::to_string(&credentials).map_err(|e| e.to_string())?;
-        if !write(store, acme::keep_account(&store.view(), &text)).await {
+        if !write(store, acme::keep_account(&store.view(), &text, &contact.concat())).await {
             return Err("the account at the ACME server could not be stored".to_owned());
         }
         Ok(account)

@@ -12,6 +12,7 @@
 //! Never here: decisions. Each loop calls a pure room and carries out the result.
 
 mod acme;
+mod acme_timing;
 mod ask_leader;
 mod ask_node;
 mod autoscale;

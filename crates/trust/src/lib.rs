@@ -23,6 +23,7 @@ mod jwt;
 mod name;
 mod proxy;
 mod renewal;
+mod renewal_id;
 mod roots;
 mod sealing;
 mod signed_token;
@@ -37,6 +38,7 @@ pub use frames::{read_frame, write_frame};
 pub use jwt::{TokenKey, TokenVerifier};
 pub use proxy::{Proxy, ProxyError, ProxySettings};
 pub use renewal::Validity;
+pub use renewal_id::renewal_id;
 pub use roots::{has_signed, root_hashes, shown_roots, split_roots};
 pub use signed_token::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken};
 pub use tls::{

@@ -22,6 +22,7 @@ use kinds::{
 };
 use model::{GroupKind, Key, Object, Timestamp};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use state::{Command, View};
 
 use crate::batch::Batch;
@@ -35,6 +36,15 @@ const ACCOUNT: &str = "mainstay-acme";
 /// overwritten.
 const HOSTS: &str = "mainstay.io/acme-hosts";
 
+/// The annotation with the directory of the ACME server that issued a certificate.
+const DIRECTORY: &str = "mainstay.io/acme-directory";
+
+/// The annotation with the renewal time that the ACME server suggests, in Unix milliseconds.
+const RENEW_AT: &str = "mainstay.io/acme-renew-at";
+
+/// The field of the account's Secret with the directory of certificates without [`DIRECTORY`].
+const FIRST_DIRECTORY: &str = "first-directory";
+
 /// The annotations that ask for a certificate, as in cert-manager.
 const ISSUERS: [&str; 2] = ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer"];
 const TLS_ACME: &str = "kubernetes.io/tls-acme";
@@ -43,6 +53,13 @@ const TLS_ACME: &str = "kubernetes.io/tls-acme";
 /// five failures of a host in an hour.
 const PAUSE_SECONDS: i64 = 900;
 const PAUSE_SECONDS_MAX: i64 = 86_400;
+
+/// The pause after a failure when the request has changed since. It keeps an Ingress that changes
+/// constantly from using up the rate limit of the cluster's account.
+const CHANGED_PAUSE_SECONDS: i64 = 60;
+
+/// The longest pause that an ACME server can ask for: Let's Encrypt's limits span a week.
+const RETRY_AFTER_SECONDS_MAX: i64 = 7 * 86_400;
 
 /// A certificate that is due.
 #[derive(Clone, Debug)]
@@ -53,19 +70,46 @@ pub struct CertificateOrder {
     pub hosts: BTreeSet<String>,
     /// The Ingress or Gateway that asks for the certificate.
     pub about: Object,
+    /// The directory of the ACME server.
+    pub directory: String,
+}
+
+impl CertificateOrder {
+    /// Everything that a user may change to correct a failure, or to ask for another attempt.
+    fn request(&self) -> String {
+        let issuers = ISSUERS.map(|name| self.about.annotation(name).unwrap_or_default());
+        let parts = [&self.directory, &list(&self.hosts), &issuers.join(",")];
+        let digest = Sha256::digest(parts.map(String::as_str).join("\n"));
+        digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    }
 }
 
 /// The attempts for one certificate since the last success.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Tries {
     count: u32,
     last: Timestamp,
+    /// The digest of the request that was tried; `None` if that was not recorded.
+    #[serde(default)]
+    request: Option<String>,
+    /// The `Retry-After` of the last failure.
+    #[serde(default)]
+    not_before: Option<Timestamp>,
 }
 
 impl Tries {
-    fn next(self) -> Timestamp {
+    fn is_for(&self, order: &CertificateOrder) -> bool {
+        self.request.as_ref().is_none_or(|request| *request == order.request())
+    }
+
+    fn next(&self, order: &CertificateOrder) -> Timestamp {
+        if !self.is_for(order) {
+            return self.last.plus_seconds(CHANGED_PAUSE_SECONDS);
+        }
         let doubled = PAUSE_SECONDS << self.count.saturating_sub(1).min(10);
-        self.last.plus_seconds(doubled.min(PAUSE_SECONDS_MAX))
+        let next = self.last.plus_seconds(doubled.min(PAUSE_SECONDS_MAX));
+        let latest = self.last.plus_seconds(RETRY_AFTER_SECONDS_MAX);
+        self.not_before.map_or(next, |at| at.min(latest).max(next))
     }
 }
 
@@ -73,15 +117,19 @@ impl Tries {
 ///
 /// In a cluster with cert-manager's kinds, cert-manager orders the certificates, and none is due
 /// here.
-pub fn due(view: &View, now: Timestamp) -> (Vec<CertificateOrder>, Option<Timestamp>) {
+pub fn due(
+    view: &View,
+    directory: &str,
+    now: Timestamp,
+) -> (Vec<CertificateOrder>, Option<Timestamp>) {
     if view.kinds().lookup(&GroupKind::new("cert-manager.io", "Certificate")).is_some() {
         return (Vec::new(), None);
     }
     let tries = tries(view);
     let (mut due, mut wake) = (Vec::new(), None::<Timestamp>);
-    for order in wanted(view).into_values() {
+    for order in wanted(view, directory).into_values() {
         let Some(at) = due_at(view, &order) else { continue };
-        let next = tries.get(&order.secret.to_path()).map(|tries| tries.next());
+        let next = tries.get(&order.secret.to_path()).map(|tries| tries.next(&order));
         let at = next.map_or(at, |next| next.max(at));
         match at <= now {
             true => due.push(order),
@@ -91,15 +139,53 @@ pub fn due(view: &View, now: Timestamp) -> (Vec<CertificateOrder>, Option<Timest
     (due, wake)
 }
 
-/// The time at which a certificate is due: at once if it is missing, else after two thirds of its
-/// lifetime. `None` for a Secret that was not written here.
+/// The time at which a certificate is due: at once if it is missing or from another ACME server,
+/// else after two thirds of its lifetime, or earlier if the server suggests it. `None` for a Secret
+/// that was not written here.
 fn due_at(view: &View, order: &CertificateOrder) -> Option<Timestamp> {
     let Some(object) = view.object(&order.secret) else { return Some(Timestamp(0)) };
-    if object.annotation(HOSTS)? != list(&order.hosts) {
+    let hosts = object.annotation(HOSTS)?;
+    let directory =
+        object.annotation(DIRECTORY).map(str::to_owned).or_else(|| first_directory(view));
+    if hosts != list(&order.hosts) || directory.is_some_and(|other| other != order.directory) {
         return Some(Timestamp(0));
     }
     let range = tls_secret(Some(object)).ok().and_then(|secret| validity(&secret.chain));
-    Some(range.map_or(Timestamp(0), |(from, until)| Timestamp(from.0 + (until.0 - from.0) / 3 * 2)))
+    let regular = range.map_or(0, |(from, until)| from.0 + (until.0 - from.0) / 3 * 2);
+    let suggested = object.annotation(RENEW_AT).and_then(|text| text.parse::<i64>().ok());
+    Some(Timestamp(suggested.map_or(regular, |suggested| suggested.min(regular))))
+}
+
+/// The directory of certificates that do not name theirs: that of the cluster's first account.
+fn first_directory(view: &View) -> Option<String> {
+    text(view, FIRST_DIRECTORY).map(str::to_owned).or_else(|| {
+        let account: serde_json::Value = serde_json::from_str(account(view)?).ok()?;
+        account["directory"].as_str().map(str::to_owned)
+    })
+}
+
+/// The certificates from this ACME server that are not due yet, each with its chain as PEM.
+pub fn issued(view: &View, directory: &str, now: Timestamp) -> Vec<(CertificateOrder, Vec<u8>)> {
+    let current = wanted(view, directory).into_values();
+    let current = current.filter(|order| due_at(view, order).is_some_and(|at| at > now));
+    current
+        .filter_map(|order| {
+            let chain = tls_secret(view.object(&order.secret)).ok()?.chain;
+            Some((order, chain))
+        })
+        .collect()
+}
+
+/// Stores the renewal time that the ACME server suggests (RFC 9773), if it is earlier than planned.
+pub fn advance_renewal(view: &View, order: &CertificateOrder, at: Timestamp) -> Vec<Command> {
+    let mut batch = Batch::default();
+    if due_at(view, order).is_some_and(|planned| at.max(Timestamp(0)) < planned) {
+        put_secret(&mut batch, view, &order.secret, |secret| {
+            let annotations = secret.metadata.annotations.get_or_insert_default();
+            annotations.insert(RENEW_AT.to_owned(), at.0.to_string());
+        });
+    }
+    batch.into_commands()
 }
 
 fn list(hosts: &BTreeSet<String>) -> String {
@@ -107,13 +193,14 @@ fn list(hosts: &BTreeSet<String>) -> String {
 }
 
 /// All certificates that Ingresses and Gateways ask for, by Secret.
-fn wanted(view: &View) -> BTreeMap<Key, CertificateOrder> {
+fn wanted(view: &View, directory: &str) -> BTreeMap<Key, CertificateOrder> {
     let mut all = BTreeMap::new();
     let mut add = |about: &Object, host: String, secret: Key| {
         let new = || CertificateOrder {
             secret: secret.clone(),
             hosts: BTreeSet::new(),
             about: about.clone(),
+            directory: directory.to_owned(),
         };
         all.entry(secret.clone()).or_insert_with(new).hosts.insert(host);
     };
@@ -158,10 +245,21 @@ pub fn account(view: &View) -> Option<&str> {
     text(view, "account")
 }
 
-/// Stores the account.
-pub fn keep_account(view: &View, account: &str) -> Vec<Command> {
+/// The contact that the ACME server has for the account; empty if it has none, or if that was not
+/// recorded.
+pub fn contact(view: &View) -> &str {
+    text(view, "contact").unwrap_or_default()
+}
+
+/// Stores the account and its contact.
+pub fn keep_account(view: &View, account: &str, contact: &str) -> Vec<Command> {
     let mut batch = Batch::default();
-    put_field(&mut batch, view, "account", account);
+    let first = first_directory(view);
+    put_secret(&mut batch, view, &account_key(), |secret| {
+        let data = secret.data.get_or_insert_default();
+        data.extend([("account", account), ("contact", contact)].map(field));
+        data.extend(first.map(|directory| field((FIRST_DIRECTORY, &directory))));
+    });
     batch.into_commands()
 }
 
@@ -170,7 +268,8 @@ pub fn begin(view: &View, order: &CertificateOrder, now: Timestamp) -> Vec<Comma
     let mut batch = Batch::default();
     let mut tries = tries(view);
     let own = tries.entry(order.secret.to_path()).or_default();
-    *own = Tries { count: own.count + 1, last: now };
+    let count = if own.is_for(order) { own.count + 1 } else { 1 };
+    *own = Tries { count, last: now, request: Some(order.request()), not_before: None };
     put_tries(&mut batch, view, &tries);
     batch.into_commands()
 }
@@ -190,7 +289,9 @@ pub fn finish(view: &View, order: &CertificateOrder, chain: &str, key: &str) -> 
     let type_ = Some("kubernetes.io/tls".to_owned());
     put_secret(&mut batch, view, &order.secret, |secret| {
         secret.type_ = type_;
-        secret.metadata.annotations.get_or_insert_default().extend([hosts]);
+        let annotations = secret.metadata.annotations.get_or_insert_default();
+        annotations.extend([hosts, (DIRECTORY.to_owned(), order.directory.clone())]);
+        annotations.remove(RENEW_AT);
         secret.data = Some(data.map(field).into());
     });
     let mut tries = tries(view);
@@ -203,11 +304,24 @@ pub fn finish(view: &View, order: &CertificateOrder, chain: &str, key: &str) -> 
     batch.into_commands()
 }
 
-/// Records an event with the reason of a failure and the time of the next attempt.
-pub fn fail(view: &View, order: &CertificateOrder, why: &str) -> Vec<Command> {
+/// Records an event with the reason of a failure and the time of the next attempt, which is not
+/// before the ACME server's `retry_after`.
+pub fn fail(
+    view: &View,
+    order: &CertificateOrder,
+    why: &str,
+    retry_after: Option<Timestamp>,
+) -> Vec<Command> {
     let mut batch = Batch::default();
     put_answers(&mut batch, view, &BTreeMap::new());
-    let next = tries(view).get(&order.secret.to_path()).map(|tries| tries.next().to_string());
+    let mut tries = tries(view);
+    let next = tries.get_mut(&order.secret.to_path()).map(|own| {
+        own.not_before = retry_after;
+        own.next(order)
+    });
+    if retry_after.is_some() {
+        put_tries(&mut batch, view, &tries);
+    }
     let next = next.map(|next| format!("; tried again at {next}")).unwrap_or_default();
     let message = format!("no certificate for {}: {why}{next}", list(&order.hosts));
     batch.warning(&order.about, NAME, "CertificateNotIssued", message);

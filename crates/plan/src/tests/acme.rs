@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use super::world::World;
 use crate::acme::{self, CertificateOrder};
 
+const DIRECTORY: &str = "https://ca.test/directory";
+
 fn ingress(annotations: Value) -> Value {
     json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
@@ -25,7 +27,7 @@ fn by_issuer() -> Value {
 }
 
 fn due(world: &World) -> (Vec<CertificateOrder>, Option<Timestamp>) {
-    acme::due(world.view(), world.now)
+    acme::due(world.view(), DIRECTORY, world.now)
 }
 
 fn hosts(world: &World) -> Vec<String> {
@@ -89,7 +91,7 @@ fn a_failure_is_told_and_its_answers_are_taken_back() {
     let key = kinds::acme_answers();
     let stored = world.view().object(&key).and_then(Object::view::<Secret>).unwrap();
     assert_eq!(stored.data.as_ref().unwrap()["token"].0, b"token.key");
-    world.done(acme::fail(world.view(), &order, "port 80 of a.example is closed"));
+    world.done(acme::fail(world.view(), &order, "port 80 of a.example is closed", None));
     assert!(world.view().object(&key).is_none());
     let events = world.all::<Event>();
     let messages: Vec<&str> = events.iter().filter_map(|(_, e)| e.message.as_deref()).collect();
@@ -114,14 +116,96 @@ fn a_certificate_is_renewed_after_two_thirds_of_its_time() {
         let time: k8s_openapi::jiff::Timestamp = text.parse().unwrap();
         Timestamp(time.as_millisecond())
     };
-    let (orders, wake) = acme::due(world.view(), at("2026-01-02T00:00:00Z"));
+    let (orders, wake) = acme::due(world.view(), DIRECTORY, at("2026-01-02T00:00:00Z"));
     assert!(orders.is_empty());
     assert_eq!(wake, Some(at("2026-03-02T00:00:00Z")));
-    assert_eq!(acme::due(world.view(), at("2026-03-02T00:00:00Z")).0.len(), 1);
+    assert_eq!(acme::due(world.view(), DIRECTORY, at("2026-03-02T00:00:00Z")).0.len(), 1);
     // A change of the hosts needs a new certificate.
     let mut more = by_issuer();
     more["spec"]["tls"][0]["hosts"] = json!(["a.example"]);
     world.put(more);
-    assert_eq!(acme::due(world.view(), at("2026-01-02T00:00:00Z")).0.len(), 1);
+    assert_eq!(acme::due(world.view(), DIRECTORY, at("2026-01-02T00:00:00Z")).0.len(), 1);
     assert!(world.view().object(&Key::of::<Secret>("default", "cert")).is_some());
+}
+
+/// Begins the order that is due; returns the minutes until the next attempt after it has failed.
+fn fail_once(world: &mut World, retry_after: Option<Timestamp>) -> i64 {
+    let order = due(world).0.remove(0);
+    world.done(acme::begin(world.view(), &order, world.now));
+    world.done(acme::fail(world.view(), &order, "refused", retry_after));
+    (due(world).1.unwrap().0 - world.now.0) / 60_000
+}
+
+#[test]
+fn a_changed_request_is_tried_after_a_minute() {
+    let mut corrected = by_issuer();
+    corrected["spec"]["tls"][0]["hosts"] = json!(["c.example"]);
+    for changed in [corrected, ingress(json!({ "cert-manager.io/cluster-issuer": "retry" }))] {
+        let mut world = World::new();
+        world.put(by_issuer());
+        assert_eq!(fail_once(&mut world, None), 15);
+        world.put(changed);
+        assert!(due(&world).0.is_empty());
+        world.wait(60);
+        assert_eq!(fail_once(&mut world, None), 15);
+    }
+}
+
+#[test]
+fn retry_after_extends_the_pause_up_to_a_week() {
+    for (seconds, minutes) in [(5, 15), (7200, 120), (999_999_999, 7 * 24 * 60)] {
+        let mut world = World::new();
+        world.put(by_issuer());
+        let retry_after = world.now.plus_seconds(seconds);
+        assert_eq!(fail_once(&mut world, Some(retry_after)), minutes);
+    }
+}
+
+/// 2026-01-02, when [`CHAIN`] is new.
+const JANUARY: Timestamp = Timestamp(1_767_312_000_000);
+
+fn issue(world: &mut World, order: &CertificateOrder) {
+    let key = CHAIN.replace("CERTIFICATE", "PRIVATE KEY");
+    world.done(acme::finish(world.view(), order, CHAIN, &key));
+}
+
+#[test]
+fn certificates_of_another_directory_are_replaced() {
+    let mut world = World::new();
+    world.put(by_issuer());
+    let order = due(&world).0.remove(0);
+    issue(&mut world, &order);
+    let count = |world: &World, directory| acme::due(world.view(), directory, JANUARY).0.len();
+    let other = "https://other.test/directory";
+    assert_eq!((count(&world, DIRECTORY), count(&world, other)), (0, 1));
+
+    // A Secret without the annotation belongs to the first account, also once that is replaced.
+    let mut secret = world
+        .all::<Secret>()
+        .into_iter()
+        .map(|(_, secret)| secret.clone())
+        .find(|secret| secret.metadata.name.as_deref() == Some("cert"))
+        .unwrap();
+    secret.metadata.annotations.as_mut().unwrap().remove("mainstay.io/acme-directory").unwrap();
+    world.put(json!(secret));
+    for directory in [DIRECTORY, other, other] {
+        let account = json!({ "directory": directory }).to_string();
+        world.done(acme::keep_account(world.view(), &account, ""));
+        assert_eq!((count(&world, DIRECTORY), count(&world, other)), (0, 1));
+    }
+}
+
+#[test]
+fn the_acme_server_can_advance_a_renewal_but_not_delay_it() {
+    let mut world = World::new();
+    world.put(by_issuer());
+    let order = due(&world).0.remove(0);
+    issue(&mut world, &order);
+    assert_eq!(acme::issued(world.view(), DIRECTORY, JANUARY)[0].1, CHAIN.as_bytes());
+    let late = JANUARY.plus_seconds(80 * 86_400);
+    assert!(acme::advance_renewal(world.view(), &order, late).is_empty());
+    world.done(acme::advance_renewal(world.view(), &order, JANUARY));
+    assert_eq!(acme::due(world.view(), DIRECTORY, JANUARY).0.len(), 1);
+    issue(&mut world, &order);
+    assert!(acme::due(world.view(), DIRECTORY, JANUARY).0.is_empty());
 }
