@@ -129,6 +129,12 @@ impl Message {
         Ok(Self { subject: subject.to_owned(), body: body.to_owned(), trailers })
     }
 
+    /// The message with the line that keeps CI systems from building its commit.
+    pub fn skipping_ci(self) -> Self {
+        let body = format!("{}\n\n[skip ci]", self.body.trim_end());
+        Self { body: body.trim_start_matches('\n').to_owned(), ..self }
+    }
+
     /// The whole message as Git stores it, without control characters.
     pub fn render(&self) -> String {
         let line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -41,7 +41,8 @@ impl Mirror {
             subject: "Begin again with the same files".into(),
             body: format!("The commits up to {tip} are on {earlier}."),
             ..message
-        };
+        }
+        .skipping_ci();
         let (signature, key) = (by.signature()?, self.key.as_ref());
         let root = commit(&repo, None, last.tree_id(), &message, (&signature, &signature), key)?;
         let before = self.fetch_reference(&repo, &earlier, deadline)?;

@@ -165,7 +165,7 @@ async fn status(
             whole: commit.whole,
             continues: commit.continues,
             changes: commit.files,
-            message: git::Message::from_text(&commit.message)?,
+            message: git::Message::from_text(&commit.message)?.skipping_ci(),
             identity: vec!["Cluster".to_owned(), "Index".to_owned()],
         };
         let within = Duration::from_secs(PUSH_SECONDS_MAX);

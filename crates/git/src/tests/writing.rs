@@ -127,6 +127,8 @@ fn stays_short(world: &World, url: &str) {
     assert!(shorten().unwrap());
     assert_eq!(subjects(STATUS_BRANCH), "Begin again with the same files");
     assert_eq!(subjects(EARLIER_STATUS_BRANCH), "status 3, status 2, status 1");
+    let body = git(&origin, &["log", "-1", "--format=%b", STATUS_BRANCH]);
+    assert!(body.ends_with(".\n\n[skip ci]\n\nIndex: 3\nTerm: 1"), "{body}");
     assert_eq!(files(&origin), "1 2 3");
     assert_eq!(mirror.last_trailer(STATUS_BRANCH, "Index", WITHIN).unwrap().as_deref(), Some("3"));
     let next = StatusCommit { continues: true, ..status("4", &[("4", Some("x"))]) };
