@@ -381,7 +381,7 @@ fn bring(repo: &Repository, exchange: &Exchange<'_>, full_name: &str) -> Result<
 
 /// Sets a ref of the mirror to a commit. One thread at a time: two fetches at once would fail on
 /// the lock file of the ref.
-fn keep(repo: &Repository, name: &str, id: Oid) -> Result<()> {
+pub(super) fn keep(repo: &Repository, name: &str, id: Oid) -> Result<()> {
     static KEEPING: Mutex<()> = Mutex::new(());
     let _alone = KEEPING.lock().unwrap_or_else(PoisonError::into_inner);
     if target(repo, name)? != Some(id) {

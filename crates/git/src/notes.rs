@@ -33,7 +33,7 @@ impl Mirror {
         // `git log` prints notes, and they quote what users wrote.
         let safe = notes.iter().map(|(on, note)| (on.clone(), model::text::printable(note)));
         let notes: &BTreeMap<CommitId, String> = &safe.collect();
-        self.publish(reference, within, |repo, tip| {
+        self.publish_own(reference, within, |repo, tip| {
             let base = tip.map(|tip| repo.find_commit(tip)?.tree()).transpose()?;
             let mut batch = Batch::new(repo)?;
             let changes = changes(&mut batch, base.as_ref(), notes)?;

@@ -1,7 +1,11 @@
 //! Pushes a commit to a ref of the remote, on top of its current tip, and checks that the commit
 //! arrived.
 
-use std::{path::Path, sync::PoisonError, time::Duration};
+use std::{
+    path::Path,
+    sync::PoisonError,
+    time::{Duration, Instant},
+};
 
 use git2::{ErrorCode, ObjectType, Odb, Oid, Repository};
 use model::CommitId;
@@ -11,7 +15,7 @@ use super::{
     embedded,
     error::{Error, Result, owner_advice, speaks_of_owner},
     exchange::{Deadline, Exchange},
-    mirror::{Mirror, commit_id},
+    mirror::{Mirror, commit_id, keep, target, tracking},
     remote::check_reference,
 };
 
@@ -92,6 +96,45 @@ impl Mirror {
             }
         }
         Err(Error::Moved { reference: reference.into(), attempts: PUSH_ATTEMPTS_MAX })
+    }
+
+    /// As [`Mirror::publish`], for a ref that others rarely write: one connection instead of three
+    /// when the ref is where this mirror saw it last. Hosts limit the rate of connections.
+    pub(super) fn publish_own(
+        &self,
+        reference: &str,
+        within: Duration,
+        mut build: impl FnMut(&Repository, Option<Oid>) -> Result<BuildStep>,
+    ) -> Result<Pushed> {
+        let start = Instant::now();
+        match self.push_on_known_tip(reference, Deadline::after(within), &mut build)? {
+            Some(new) => Ok(Pushed { commit: commit_id(new), attempts: 1 }),
+            None => self.publish(reference, within.saturating_sub(start.elapsed()), build),
+        }
+    }
+
+    /// Pushes a commit on the last known tip, without a fetch. `None` when the outcome depends on
+    /// the remote's current tip.
+    fn push_on_known_tip(
+        &self,
+        reference: &str,
+        deadline: Deadline,
+        build: impl FnOnce(&Repository, Option<Oid>) -> Result<BuildStep>,
+    ) -> Result<Option<Oid>> {
+        check_reference(reference)?;
+        if self.remote.local_path().is_some() {
+            return Ok(None);
+        }
+        let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
+        let (repo, known) = (self.repository()?, tracking(reference));
+        let Some(tip) = target(&repo, &known)? else { return Ok(None) };
+        // An error of `build` is reported if it occurs again on the fetched tip.
+        let Ok(BuildStep::Commit(new)) = build(&repo, Some(tip)) else { return Ok(None) };
+        let exchange = Exchange::new(&self.remote, deadline)?;
+        match push_once(&repo, &exchange, reference, (Some(tip), new), Force::No)? {
+            Outcome::Done => keep(&repo, &known, new).map(|()| Some(new)),
+            Outcome::Moved | Outcome::Refused(_) => Ok(None),
+        }
     }
 
     /// Moves a ref from one commit to any other, and reads it back. Returns false when the ref was

@@ -55,7 +55,7 @@ impl Mirror {
         let signature = by.signature()?;
         let key = self.key.as_ref();
         let known = self.known_tip(branch)?;
-        self.publish(&reference, within, |repo, tip| {
+        self.publish_own(&reference, within, |repo, tip| {
             if status.continues && !has(repo, tip, known.as_ref()) {
                 return Err(Error::Lost { branch: branch.to_owned() });
             }

@@ -163,3 +163,19 @@ fn an_untrusted_certificate_is_refused_with_advice_on_the_ca() {
         assert!(error.to_string().contains("source.caFile"), "{error}");
     }
 }
+
+/// The proxy counts the connections.
+#[test]
+fn a_status_push_takes_one_connection_unless_the_branch_has_moved() {
+    let world = World::new();
+    let network = Network::start(&world);
+    let [mirror, other] = [(); 2].map(|()| network.mirror(&world, "https://git.test", &network.ca));
+    let write = |mirror: &Mirror, content: &str| {
+        mirror.write_status(STATUS_BRANCH, &status(content), &person(), WITHIN).unwrap();
+        network.take_heads().len()
+    };
+    assert_eq!(["1", "2", "3"].map(|content| write(&mirror, content)), [3, 1, 1]);
+    write(&other, "4");
+    assert_eq!(["5", "6"].map(|content| write(&mirror, content)), [4, 1]);
+    assert_eq!(git(&world.origin(), &["rev-list", "--count", STATUS_BRANCH]), "6");
+}
