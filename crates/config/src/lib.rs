@@ -223,6 +223,9 @@ pub struct SourceConfig {
     pub username: Option<String>,
     /// File that holds the password or token for `http(s)://`.
     pub password_file: Option<PathBuf>,
+    /// The GitHub App as which the cluster logs in to `https://`, in place of `passwordFile`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub github_app: Option<GithubAppConfig>,
     /// File that holds the certificates by which the host of `https://` is trusted; those of the
     /// machine when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -254,6 +257,18 @@ pub struct SourceConfig {
     /// absent, the branch keeps all commits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_commits_max: Option<usize>,
+}
+
+/// An installation of a GitHub App.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct GithubAppConfig {
+    /// The App ID.
+    pub app_id: u64,
+    /// The number at the end of the address of the installation's settings page.
+    pub installation_id: u64,
+    /// File that holds the App's private key, as GitHub gives it out.
+    pub private_key_file: PathBuf,
 }
 
 /// The keys that open sealed files of the repository.

@@ -32,6 +32,7 @@ mod driver;
 mod export;
 mod follow;
 mod forward;
+mod github_app;
 mod history;
 mod import;
 mod import_error;
@@ -597,6 +598,9 @@ fn reference(reference: &GitReference) -> Result<Reference, Error> {
 }
 
 fn auth(config: &SourceConfig) -> Result<Auth, Error> {
+    if let Some(app) = &config.github_app {
+        return github_app::auth(config, app);
+    }
     if let Some(key) = &config.ssh_key_file {
         let known_hosts = match &config.known_hosts_file {
             Some(path) => read("source.knownHostsFile", path)?,

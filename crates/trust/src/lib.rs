@@ -25,6 +25,7 @@ mod proxy;
 mod renewal;
 mod renewal_id;
 mod roots;
+mod rsa_token;
 mod sealing;
 mod signed_token;
 mod tls;
@@ -40,6 +41,7 @@ pub use proxy::{Proxy, ProxyError, ProxySettings};
 pub use renewal::Validity;
 pub use renewal_id::renewal_id;
 pub use roots::{has_signed, root_hashes, shown_roots, split_roots};
+pub use rsa_token::{RsaKeyError, RsaTokenKey};
 pub use signed_token::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken};
 pub use tls::{
     ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, Identity, client, client_of, client_pinned, identity, server,
