@@ -4,6 +4,7 @@ mod access;
 mod backend;
 mod gateway;
 mod http;
+mod nginx;
 mod protocols;
 mod reload;
 mod tls;
