@@ -169,7 +169,11 @@ fn an_ingress_that_denies_requests_says_why() {
     let is_listed = |cluster: &Cluster, text: &str| {
         security(cluster.state.view(), true).iter().any(|line| line.open.contains(text))
     };
-    expect![].assert_debug_eq(&faults(&cluster, 0));
+    expect![[r#"
+        [
+            "Ingress shop/shop: AccessDenied: metadata.annotations[nginx.org/basic-auth-secret]: may restrict access and is not implemented, so all requests are denied: correct or remove it, or list it in the annotation mainstay.io/ignore-annotations to serve them without it",
+        ]
+    "#]].assert_debug_eq(&faults(&cluster, 0));
     assert!(is_listed(&cluster, "shop/shop denies requests"));
     ingress["metadata"]["annotations"][kinds::IGNORED_ANNOTATIONS] =
         "nginx.org/basic-auth-secret".into();
@@ -183,7 +187,11 @@ fn an_ingress_that_denies_requests_says_why() {
     let metadata =
         json!({ "name": "shop", "annotations": { kinds::RESERVED_HOSTS: "shop.example" } });
     cluster.put(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
-    expect![].assert_debug_eq(&faults(&cluster, 0));
+    expect![[r#"
+        [
+            "Ingress lab/shop: HostReserved: shop.example is reserved for other namespaces: an administrator can add it to the annotation mainstay.io/reserved-hosts of Namespace lab",
+        ]
+    "#]].assert_debug_eq(&faults(&cluster, 0));
     assert!(!is_listed(&cluster, "and several do"));
 }
 

@@ -35,7 +35,7 @@ impl PartialEq for PathRule {
 }
 
 impl PathRule {
-    /// Reads a path of an Ingress that is no expression. `ImplementationSpecific` is a prefix here.
+    /// Reads a path that is not an expression. `ImplementationSpecific` is a prefix here.
     pub(super) fn plain(path: &HTTPIngressPath) -> Self {
         let text = path.path.as_deref().unwrap_or_default();
         match path.path_type.as_str() {

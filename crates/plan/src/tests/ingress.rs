@@ -71,7 +71,7 @@ fn an_unknown_class_gets_a_warning() {
         super::guest::saying(&World::new(), state::MAIN_SOURCE, 'a', &files, &[]).warnings
     };
     assert_eq!(warnings("nginx"), []);
-    expect_test::expect![].assert_eq(&warnings("nginx-internal")[0].to_string());
+    expect_test::expect!["admin.yaml:1: spec.ingressClassName: IngressClass nginx-internal does not exist, so every node serves Ingress default/admin to all its clients: add the class, or restrict the addresses with allowlist-source-range"].assert_eq(&warnings("nginx-internal")[0].to_string());
 }
 
 #[test]

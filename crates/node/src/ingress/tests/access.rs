@@ -102,7 +102,8 @@ fn an_auth_url_on_the_same_host_is_served_by_its_open_path() {
         x-sent-from: nginx-ingress-controller
         x-auth-request-redirect: /x?y=1
         x-forwarded-host: a.example
-        https://a.example/oauth2/start?rd=https://a.example%2Fx%3Fy%3D1"#]].assert_eq(&headers.chain(auth.sign_in).collect::<String>());
+        https://a.example/oauth2/start?rd=https://a.example%2Fx%3Fy%3D1"#]]
+    .assert_eq(&headers.chain(auth.sign_in).collect::<String>());
 }
 
 #[test]
