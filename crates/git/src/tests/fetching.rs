@@ -499,7 +499,7 @@ fn a_certificate_that_nobody_vouches_for_is_refused() {
     });
     let mirror = world.mirror_of("mirror", &format!("https://localhost:{port}/repo.git"));
     let error = mirror.fetch(WITHIN).unwrap_err();
-    assert!(matches!(error, Error::Denied { .. }), "{error:?}");
+    assert!(matches!(error, Error::Certificate { .. }), "{error:?}");
     assert!(error.to_string().contains("certificate"), "{error}");
     assert_eq!(server.join().unwrap(), b"", "nothing is asked of a server that is not trusted");
 }
