@@ -50,6 +50,8 @@ enum What {
     Man,
     /// Completions for bash, zsh and fish
     Completions,
+    /// The CustomResourceDefinitions of the built-in Gateway API, for tools that look for them
+    GatewayCrds,
 }
 
 pub(super) fn run(verb: &Verb, cli: &Command) -> Result<(), Error> {
@@ -63,12 +65,19 @@ pub(super) fn run(verb: &Verb, cli: &Command) -> Result<(), Error> {
             write(verb, "man", manual::pages(cli).map_err(|e| Error::ours(e.to_string()))?)
         }
         What::Completions => write(verb, "completions", completions(cli)),
+        What::GatewayCrds => output::write(gateway_crds()?.as_bytes()),
         What::Metrics => output::write(report::metrics::reference().as_bytes()),
         What::Cli => output::write(reference::command_line(cli).as_bytes()),
         What::Supported => output::write(supported().as_bytes()),
         What::Kinds => output::write(reference::kinds().as_bytes()),
         What::Configuration => output::write(reference::configuration().as_bytes()),
     }
+}
+
+fn gateway_crds() -> Result<String, Error> {
+    let document = |crd: Value| serde_yaml::to_string(&crd).map(|text| format!("---\n{text}"));
+    let documents = kinds::gateway::built_in_definitions().map(document);
+    documents.collect::<Result<_, _>>().map_err(|e| Error::ours(e.to_string()))
 }
 
 /// Writes files, by name, into the folder of `--to` or else into `usual`.

@@ -1,6 +1,6 @@
 //! The health of Gateways and their routes, from the conditions that their controller wrote.
 
-use kinds::gateway::{Gateway, GrpcRoute, HttpRoute};
+use kinds::gateway::{DEDICATED_ADDRESS, Gateway, GrpcRoute, HttpRoute};
 use model::Object;
 use serde_json::Value;
 
@@ -29,6 +29,8 @@ pub(crate) fn of_status(object: &Object) -> Option<Health> {
     // The most precise condition comes first; `Programmed` only repeats the others.
     let mut wrong: Vec<&Value> = conditions
         .filter(|condition| condition["type"] != "Conflicted" && condition["status"] != "True")
+        // A Gateway that shares the addresses of nodes still serves its routes.
+        .filter(|condition| condition["type"] != DEDICATED_ADDRESS)
         .collect();
     wrong.sort_by_key(|condition| condition["type"] == "Programmed");
     Some(match wrong.first() {

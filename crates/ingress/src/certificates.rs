@@ -1,6 +1,6 @@
 //! Chooses the certificate for each client, and whether the client is asked for one.
 
-use std::{collections::BTreeMap, fmt, io, sync::Arc};
+use std::{collections::BTreeMap, fmt, io, net::IpAddr, sync::Arc};
 
 use node::ingress::{Certificate, Routes, TlsSecret, host_of};
 use rustls::{
@@ -47,8 +47,13 @@ impl Table {
         Self { routes, keys }
     }
 
-    fn key(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        match self.routes.shown_certificate(host)? {
+    /// The key for a host, at the dedicated address of a Gateway or else at a shared one.
+    fn key(&self, dedicated: Option<IpAddr>, host: &str) -> Option<Arc<CertifiedKey>> {
+        let certificate = match dedicated {
+            Some(address) => self.routes.dedicated_certificate(address, host),
+            None => self.routes.shown_certificate(host),
+        };
+        match certificate? {
             Certificate::Own(secret) => self.keys.get(secret)?.clone(),
             Certificate::Default => None,
         }
@@ -66,7 +71,10 @@ fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls::Error> {
 
 /// Gives each client the certificate of the host that the client names, or else the proxy's own
 /// certificate, which no client trusts.
+#[derive(Clone)]
 pub(super) struct Certificates {
+    /// The dedicated address of the Gateway whose certificates are shown.
+    dedicated: Option<IpAddr>,
     table: watch::Receiver<Arc<Table>>,
     default: Arc<CertifiedKey>,
 }
@@ -82,13 +90,13 @@ impl Certificates {
         };
         let issued = trust::Ca::generate("ingress", now)?.issue(&leaf, now)?;
         let default = read(issued.certificate.as_bytes(), issued.key.as_bytes())?;
-        Ok(Self { table, default })
+        Ok(Self { dedicated: None, table, default })
     }
 }
 
 /// The two configurations of TLS, of which the host that a client names selects one.
 pub(super) struct Tls {
-    table: watch::Receiver<Arc<Table>>,
+    certificates: Arc<Certificates>,
     plain: Arc<ServerConfig>,
     /// Asks the client for a certificate, for which browsers show a dialog.
     mutual: Arc<ServerConfig>,
@@ -97,7 +105,7 @@ pub(super) struct Tls {
 impl Tls {
     /// Both offer HTTP/2 to clients that support it.
     pub(super) fn new(certificates: Certificates) -> Result<Arc<Self>, rustls::Error> {
-        let (table, certificates) = (certificates.table.clone(), Arc::new(certificates));
+        let certificates = Arc::new(certificates);
         let provider = Arc::new(default_provider());
         let config = |verifier: Arc<dyn ClientCertVerifier>| {
             let mut config = ServerConfig::builder_with_provider(provider.clone())
@@ -108,19 +116,29 @@ impl Tls {
             Ok::<_, rustls::Error>(Arc::new(config))
         };
         let mutual = config(Arc::new(AnyClient(provider.signature_verification_algorithms)))?;
-        Ok(Arc::new(Self { table, plain: config(Arc::new(NoClientAuth))?, mutual }))
+        let plain = config(Arc::new(NoClientAuth))?;
+        Ok(Arc::new(Self { certificates, plain, mutual }))
     }
 
     /// Completes the handshake with a client.
     pub(super) async fn accept(
         &self,
         stream: TcpStream,
+        destination: IpAddr,
     ) -> io::Result<(TlsStream<TcpStream>, ClientCertificate)> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let host = host_of(start.client_hello().server_name().unwrap_or_default());
-        let is_mutual = self.table.borrow().routes.requests_certificate(&host);
-        let stream = start.into_stream(if is_mutual { &self.mutual } else { &self.plain }.clone());
-        let stream = stream.await?;
+        let table = self.certificates.table.borrow().clone();
+        let is_dedicated = table.routes.is_dedicated(destination);
+        let is_mutual = !is_dedicated && table.routes.requests_certificate(&host);
+        drop(table);
+        let mut config = if is_mutual { &self.mutual } else { &self.plain }.clone();
+        if is_dedicated {
+            let shared = Certificates::clone(&self.certificates);
+            let own = Certificates { dedicated: Some(destination), ..shared };
+            Arc::make_mut(&mut config).cert_resolver = Arc::new(own);
+        }
+        let stream = start.into_stream(config).await?;
         let chain = || stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let certificate = ClientCertificate::new(is_mutual.then(chain));
         Ok((stream, certificate))
@@ -130,7 +148,7 @@ impl Tls {
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, client: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let host = host_of(client.server_name().unwrap_or_default());
-        let own = self.table.borrow().key(&host);
+        let own = self.table.borrow().key(self.dedicated, &host);
         Some(own.unwrap_or_else(|| self.default.clone()))
     }
 }

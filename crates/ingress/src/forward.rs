@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Cow,
+    net::IpAddr,
     net::SocketAddr,
     sync::{
         Arc,
@@ -56,6 +57,8 @@ const COPIES_MAX: usize = 1024;
 pub(super) struct Caller {
     /// The peer, or the client that it named by the PROXY protocol.
     pub(super) client: Client,
+    /// The address of this node at which the connection arrived.
+    pub(super) destination: IpAddr,
     /// The number in Gateways of the port at which the proxy listens.
     pub(super) number: u16,
     /// Whether a load balancer named the client by the PROXY protocol.
@@ -220,6 +223,7 @@ impl Forwarder {
             is_tls: client.is_tls,
             // Clients of a load balancer do not reach the ports of this node.
             https_port: if is_behind { 443 } else { self.https_port.load(Ordering::Relaxed) },
+            destination: caller.destination,
             port: client.port,
             listener: caller.number,
             header: &|name| headers.get(name).and_then(|value| value.to_str().ok()),

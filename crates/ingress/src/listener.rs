@@ -196,6 +196,7 @@ async fn greet(
     options: &Options,
 ) -> Option<Greeting> {
     stream.set_nodelay(true).ok()?;
+    let destination = stream.local_addr().ok()?.ip().to_canonical();
     let failed = |error: &io::Error| tracing::debug!(event = "client not greeted", ?peer, %error);
     let mut relayed = None;
     if options.proxy_protocol && options.trusts(peer.address) {
@@ -203,7 +204,7 @@ async fn greet(
     }
     let Origin { address, port } = relayed.unwrap_or(peer);
     let (client, is_relayed) = (Client::new(address, port, tls.is_some()), relayed.is_some());
-    let caller = |certificate| Caller { client, number, is_relayed, certificate };
+    let caller = |certificate| Caller { client, destination, number, is_relayed, certificate };
     let Some(tls) = tls else {
         let mut first = [0; PREFACE.len()];
         let read = stream.peek(&mut first).await.ok().filter(|read| *read > 0)?;
@@ -211,7 +212,7 @@ async fn greet(
         let is_http2 = first[..read] == *PREFACE;
         return Some(Greeting { stream: Box::new(stream), is_http2, caller });
     };
-    let (stream, certificate) = tls.accept(stream).await.inspect_err(failed).ok()?;
+    let (stream, certificate) = tls.accept(stream, destination).await.inspect_err(failed).ok()?;
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     Some(Greeting { stream: Box::new(stream), is_http2, caller: caller(certificate) })
 }

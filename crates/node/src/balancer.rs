@@ -13,6 +13,7 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
+use kinds::{INGRESS_CONDITION, gateway::Gateway};
 use model::{NodeName, fnv1a};
 
 use super::{
@@ -93,7 +94,7 @@ pub fn held<'a>(
 ) -> BTreeSet<Ipv4Addr> {
     let nodes: Vec<&Node> = nodes.into_iter().collect();
     let of_nodes: BTreeSet<Ipv4Addr> = nodes.iter().flat_map(|node| addresses(node)).collect();
-    let ready = nodes.iter().filter(|node| is_ready(node));
+    let ready = nodes.iter().filter(|node| has_condition(node, "Ready"));
     let ready: Vec<&str> = ready.filter_map(|node| node.metadata.name.as_deref()).collect();
     let mut holders: BTreeMap<Ipv4Addr, (&str, &str)> = BTreeMap::new();
     let mut local = BTreeSet::new();
@@ -117,16 +118,38 @@ pub fn held<'a>(
         let near = ready.iter().filter(|node| at.is_none_or(|at| at.contains_key(**node)));
         let near: Vec<&str> = near.copied().collect();
         let all = if near.is_empty() { &ready } else { &near };
-        let weight = |node: &str| fnv1a(format!("{node} {address}").as_bytes());
-        let holder = all.iter().max_by_key(|node| (weight(node), **node));
-        holder.is_some_and(|node| *node == this.as_str())
+        holder_among(all, *address) == Some(this.as_str())
     };
     holders.iter().filter(|held| is_held(*held)).map(|(address, _)| *address).collect()
 }
 
-fn is_ready(node: &Node) -> bool {
+/// The dedicated addresses of Gateways that this node holds. Each is held by one ready node whose
+/// proxy accepts requests.
+pub fn held_for_gateways<'a>(
+    gateways: impl IntoIterator<Item = &'a Gateway>,
+    nodes: impl IntoIterator<Item = &'a Node>,
+    this: &NodeName,
+) -> BTreeSet<Ipv4Addr> {
+    let nodes: Vec<&Node> = nodes.into_iter().collect();
+    let serves =
+        |node: &&&Node| ["Ready", INGRESS_CONDITION].iter().all(|c| has_condition(node, c));
+    let names = nodes.iter().filter(serves).filter_map(|node| node.metadata.name.as_deref());
+    let names: Vec<&str> = names.collect();
+    let is_held = |address: &Ipv4Addr| {
+        holder_among(&names, *address) == Some(this.as_str())
+            && nodes.iter().all(|node| addresses(node).all(|own| own != *address))
+    };
+    gateways.into_iter().filter_map(Gateway::dedicated_address).filter(is_held).collect()
+}
+
+fn holder_among<'a>(nodes: &[&'a str], address: Ipv4Addr) -> Option<&'a str> {
+    let weight = |node: &str| fnv1a(format!("{node} {address}").as_bytes());
+    nodes.iter().copied().max_by_key(|node| (weight(node), *node))
+}
+
+fn has_condition(node: &Node, type_: &str) -> bool {
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.into_iter().any(|c| c.type_ == "Ready" && c.status == "True")
+    conditions.into_iter().any(|c| c.type_ == type_ && c.status == "True")
 }
 
 fn addresses(node: &Node) -> impl Iterator<Item = Ipv4Addr> + '_ {
@@ -200,6 +223,21 @@ mod tests {
         let names = nodes.iter().filter_map(|node| node.metadata.name.as_deref());
         let all = names.filter(|n| !held(services, slices, nodes, &NodeName::new(n)).is_empty());
         all.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn the_address_of_a_gateway_is_held_by_a_node_with_a_proxy() {
+        let condition = json!({ "type": kinds::gateway::DEDICATED_ADDRESS, "status": "True" });
+        let status = json!({ "addresses": [{ "value": "192.0.2.9" }], "conditions": [condition] });
+        let gateway: Gateway = serde_json::from_value(json!({ "status": status })).unwrap();
+        for edge in 0..2 {
+            let mut nodes = [node("n0", "192.0.2.1", "True"), node("n1", "192.0.2.2", "True")];
+            let proxy = json!({ "type": INGRESS_CONDITION, "status": "True" });
+            let conditions = nodes[edge].status.as_mut().unwrap().conditions.as_mut().unwrap();
+            conditions.push(serde_json::from_value(proxy).unwrap());
+            let count = |i| held_for_gateways([&gateway], &nodes, &NodeName::new(&format!("n{i}")));
+            assert_eq!((count(edge).len(), count(1 - edge).len()), (1, 0));
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use std::{
 use k8s_openapi::api::core::v1::Node;
 use model::{Cidr, Objects, Revision, Timestamp};
 use node::{
-    balancer::{health_checks, held, own_address},
+    balancer::{health_checks, held, held_for_gateways, own_address},
     dns::{Resolvers, Zone},
     encryption::{Keyring, Protection, closed_ranges, protections},
     paths::{self, Path, Summary, Tunnel},
@@ -362,7 +362,9 @@ impl Loop {
         // The addresses of the pool are of IPv4, and so are those that announce them.
         self.held = match self.address {
             Some(IpAddr::V4(by)) => {
-                Some(HeldAddresses { addresses: held(services(), slices(), nodes(), &node), by })
+                let mut addresses = held(services(), slices(), nodes(), &node);
+                addresses.extend(held_for_gateways(desired.objects.views(), nodes(), &node));
+                Some(HeldAddresses { addresses, by })
             }
             _ => None,
         };

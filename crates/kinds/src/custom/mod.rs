@@ -190,6 +190,7 @@ impl Custom {
             }
             return Err(check.errors);
         }
+        crate::gateway::warn_of_ignored_fields(&value, &mut check);
         self.rename_version(info, &mut value);
         let object = decode::object(&value).map_err(|e| vec![e])?;
         Ok((object, check.warnings))

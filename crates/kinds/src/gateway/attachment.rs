@@ -435,7 +435,7 @@ fn common_hosts(listener: Option<&str>, route: &[String]) -> Vec<String> {
 
 /// Whether `host` includes every name of `other`. `*.example.com` stands for all names below
 /// `example.com`, with any number of labels.
-fn covers(host: &str, other: &str) -> bool {
+pub(super) fn covers(host: &str, other: &str) -> bool {
     let below = |domain: &str| other.len() > domain.len() && other.ends_with(domain);
     host.is_empty() || host == other || host.strip_prefix('*').is_some_and(below)
 }

@@ -20,7 +20,7 @@ const TEXTS: [&str; 5] = [
 
 /// The kinds of the built-in definitions. A definition in the cluster replaces the built-in one.
 pub(crate) static KINDS: LazyLock<CustomKinds> = LazyLock::new(|| {
-    let definitions = TEXTS.iter().filter_map(|text| definition(text));
+    let definitions = built_in_definitions().filter_map(accepted);
     let infos = definitions.filter_map(|definition| custom::entry(&definition));
     infos.map(|info| (info.group_kind(), Arc::new(info))).collect()
 });
@@ -31,15 +31,24 @@ pub fn is_served_without(name: &str) -> bool {
     KINDS.values().any(|info| info.resource() == name)
 }
 
-fn definition(text: &str) -> Option<Object> {
+/// The built-in CustomResourceDefinitions, as a repository would hold them.
+pub fn built_in_definitions() -> impl Iterator<Item = Value> {
+    TEXTS.into_iter().filter_map(definition)
+}
+
+fn definition(text: &str) -> Option<Value> {
     let mut value: Value = serde_json::from_str(text).ok()?;
     let versions = value["spec"]["versions"].as_array_mut()?;
     let schema = versions.iter().find_map(|version| version.get("schema")).cloned()?;
     for version in versions {
         version.as_object_mut()?.entry("schema").or_insert_with(|| schema.clone());
     }
-    custom::accept_names(&mut value, std::iter::empty(), Timestamp(0));
-    Object::from_value(&value).ok()
+    Some(value)
+}
+
+fn accepted(mut definition: Value) -> Option<Object> {
+    custom::accept_names(&mut definition, std::iter::empty(), Timestamp(0));
+    Object::from_value(&definition).ok()
 }
 
 #[cfg(test)]
@@ -56,6 +65,15 @@ mod tests {
         let group = "gateway.networking.k8s.io";
         let wanted = ["GRPCRoute", "Gateway", "GatewayClass", "HTTPRoute", "ReferenceGrant"];
         assert_eq!(kinds, wanted.map(|kind| format!("{kind}.{group}")));
+    }
+
+    #[test]
+    fn every_definition_can_be_committed() {
+        for definition in built_in_definitions() {
+            let name = definition["metadata"]["name"].clone();
+            let admitted = crate::admit(definition, crate::Strictness::Strict);
+            assert_eq!(admitted.err(), None, "{name}");
+        }
     }
 
     /// A definition of the repository replaces the built-in one while it exists, whatever its

@@ -4,16 +4,20 @@
 //! each route is attached ([`Gateways`]). From them, `plan` writes the status of Gateways and
 //! routes, and `node` computes the routes for requests. Never here: the handling of a request.
 
+mod address;
 mod attachment;
 mod definitions;
+mod ignored;
 mod objects;
 mod route;
 
+pub use address::DEDICATED_ADDRESS;
 pub use attachment::{
     Attachment, Fault, GATEWAY_CONTROLLER, GatewayState, Gateways, ListenerState, ROUTE_KINDS,
     gateway_hosts, gateway_secrets, is_own_gateway, is_own_gateway_class,
 };
 pub(crate) use definitions::KINDS;
-pub use definitions::is_served_without;
+pub use definitions::{built_in_definitions, is_served_without};
+pub(crate) use ignored::warn_of_ignored_fields;
 pub use objects::*;
 pub use route::{Route, duration, whole_expression};

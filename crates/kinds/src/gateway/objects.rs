@@ -66,6 +66,29 @@ pub struct Gateway {
     pub metadata: ObjectMeta,
     /// The class and the listeners.
     pub spec: GatewaySpec,
+    /// What the controller has written.
+    pub status: GatewayStatus,
+}
+
+/// The part of a Gateway's status that nodes act on.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct GatewayStatus {
+    /// The addresses at which the Gateway is served.
+    pub addresses: Vec<GatewayAddress>,
+    /// The conditions.
+    pub conditions: Vec<GatewayCondition>,
+}
+
+/// The type and the status of a condition.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct GatewayCondition {
+    /// The type.
+    #[serde(rename = "type")]
+    pub type_: String,
+    /// `True`, `False` or `Unknown`.
+    pub status: String,
 }
 
 /// The spec of a Gateway.

@@ -113,14 +113,16 @@ impl Answer {
 
 impl Routes {
     /// Decides how a request is handled. If an Ingress and a route of a Gateway both match, the one
-    /// with the more exact host decides; if the hosts are equally exact, the route does.
+    /// with the more exact host decides; if the hosts are equally exact, the route does. The
+    /// dedicated address of a Gateway has no Ingresses.
     pub fn decide(&self, request: &Request<'_>) -> Decision {
         if let Some(proof) = self.proof(request.path) {
             return Decision::Proof(proof.clone());
         }
-        let is_for_ingresses = [80, 443].contains(&request.listener);
+        let dedicated = self.gateways.dedicated.get(&request.destination);
+        let is_for_ingresses = dedicated.is_none() && [80, 443].contains(&request.listener);
         let by_ingress = is_for_ingresses.then(|| self.find(request)).flatten();
-        let by_route = self.listeners.find(request, &self.owners);
+        let by_route = dedicated.unwrap_or(&self.gateways.shared).find(request, &self.owners);
         let precision = by_ingress.as_ref().map(|found| found.precision);
         match by_route.filter(|found| Some(found.precision) >= precision) {
             Some(found) => found.decide(request),
@@ -255,6 +257,7 @@ impl Routes {
             client: request.client,
             is_tls: true,
             https_port: request.https_port,
+            destination: request.destination,
             port: request.port,
             listener: request.listener,
             header: &|name| (request.header)(name),

@@ -21,7 +21,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -37,7 +37,7 @@ use model::{Key, Object, Objects};
 
 use self::{
     backends::{Backends, Destination, service_of_host},
-    gateway::Listeners,
+    gateway::{Addresses, Listeners},
     hosts::Hosts,
     paths::PathRule,
 };
@@ -111,7 +111,7 @@ pub struct Routes {
     /// By host: `a.example.com` or `*.example.com`.
     certificates: BTreeMap<String, Certificate>,
     /// The routes of Gateways.
-    listeners: Listeners,
+    gateways: Addresses,
     /// The answers to an ACME server, by token.
     answers: BTreeMap<String, String>,
     /// The namespaces that may serve reserved hosts.
@@ -152,8 +152,8 @@ impl Routes {
             }
         }
         hosts.sort();
-        let (listeners, answers) = (Listeners::of(objects), answers(objects));
-        Self { hosts, certificates, listeners, answers, owners }
+        let (gateways, answers) = (Addresses::of(objects), answers(objects));
+        Self { hosts, certificates, gateways, answers, owners }
     }
 
     /// Whether a client that connects to a host is asked for a certificate.
@@ -171,20 +171,30 @@ impl Routes {
     pub fn shown_certificate(&self, host: &str) -> Option<&Certificate> {
         let own = hosts::candidates(host)
             .find_map(|name| Some((hosts::precision(&name), self.certificates.get(&name)?)));
-        let both = own.into_iter().chain(self.listeners.certificate(host));
+        let both = own.into_iter().chain(self.gateways.shared.certificate(host));
         both.rev().max_by_key(|(precision, _)| *precision).map(|(_, certificate)| certificate)
+    }
+
+    /// Whether an address serves one Gateway alone.
+    pub fn is_dedicated(&self, address: IpAddr) -> bool {
+        self.gateways.dedicated.contains_key(&address)
+    }
+
+    /// The certificate for a client that asks for a host at the dedicated address of a Gateway.
+    pub fn dedicated_certificate(&self, address: IpAddr, host: &str) -> Option<&Certificate> {
+        Some(self.gateways.dedicated.get(&address)?.certificate(host)?.1)
     }
 
     /// Every certificate, by host or `*.example.com`.
     pub fn certificates(&self) -> impl Iterator<Item = (&str, &Certificate)> {
         let own = self.certificates.iter();
         let own = own.map(|(host, certificate)| (host.as_str(), certificate));
-        own.chain(self.listeners.certificates())
+        own.chain(self.gateways.iter().flat_map(Listeners::certificates))
     }
 
     /// The ports on which Gateways accept requests, and whether each port uses TLS.
     pub fn ports(&self) -> impl Iterator<Item = (u16, bool)> {
-        self.listeners.ports()
+        self.gateways.iter().flat_map(Listeners::ports).collect::<BTreeSet<_>>().into_iter()
     }
 }
 
@@ -303,7 +313,7 @@ fn put(
 impl fmt::Display for Routes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.hosts.fmt(f)?;
-        self.listeners.fmt(f)
+        self.gateways.shared.fmt(f)
     }
 }
 

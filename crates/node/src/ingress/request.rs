@@ -26,6 +26,8 @@ pub struct Request<'a> {
     pub is_tls: bool,
     /// The port for requests with TLS.
     pub https_port: u16,
+    /// The address of this node at which the connection arrived.
+    pub destination: IpAddr,
     /// The port to which the client connected.
     pub port: u16,
     /// The same port in the numbers of Gateways: 80 and 443 stand for the node's ports for

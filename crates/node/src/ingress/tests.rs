@@ -334,6 +334,7 @@ fn decide(routes: &Routes, method: &str, url: &str, headers: &[(&str, &str)]) ->
         client: "192.0.2.7".parse().unwrap(),
         is_tls: scheme == "https",
         https_port: 443,
+        destination: host.parse().unwrap_or_else(|_| [192, 0, 2, 1].into()),
         port: if scheme == "https" { 443 } else { 80 },
         listener: if scheme == "https" { 443 } else { 80 },
         header: &|name| headers.iter().find(|(n, _)| *n == name).map(|(_, value)| *value),

@@ -21,7 +21,7 @@ use k8s_openapi::{
 use model::{Cidr, Key, Object, Timestamp};
 use state::{Change, View};
 
-use super::reserved;
+use super::{gateway_address, reserved};
 use crate::{Controller, Inputs, Plan, batch::Batch, condition};
 
 const NAME: &str = "external-ip-controller";
@@ -91,6 +91,8 @@ struct Holders<'a> {
     programs: BTreeMap<i32, &'static str>,
     /// The LoadBalancers at each address, with their ports.
     balancers: BTreeMap<IpAddr, Vec<(&'a Key, BTreeSet<Port<'a>>)>>,
+    /// The Gateway that has each dedicated address.
+    gateways: BTreeMap<IpAddr, &'a Key>,
     /// The Service that has each port of an external address.
     external: BTreeMap<(IpAddr, Port<'a>), &'a Key>,
 }
@@ -114,7 +116,14 @@ impl<'a> Holders<'a> {
                 balancers.entry(ip).or_default().push((object.key(), ports(service).collect()));
             }
         }
-        Self { view, machines, programs, balancers, external: BTreeMap::new() }
+        Self {
+            view,
+            machines,
+            programs,
+            balancers,
+            gateways: gateway_address::holders(view),
+            external: BTreeMap::new(),
+        }
     }
 
     /// Gives a Service the addresses and ports that its condition names and that it still wants.
@@ -150,6 +159,9 @@ impl<'a> Holders<'a> {
     fn address_refusal(&self, ip: IpAddr) -> Option<String> {
         if ip.is_loopback() || ip.is_unspecified() {
             return Some(format!("{ip} is a local address of every machine"));
+        }
+        if let Some(gateway) = self.gateways.get(&ip) {
+            return Some(format!("{ip} belongs to {gateway}"));
         }
         let config = self.view.config()?;
         if config.is_service_address(ip) {
@@ -244,6 +256,9 @@ fn all(view: &View) -> BTreeSet<Key> {
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
+    if gateway_address::is_moved_by(change) {
+        return all(view);
+    }
     let matters = if change.key.is::<Service>() {
         let versions = [&change.old, &change.new].into_iter().flatten();
         versions.filter_map(Object::view::<Service>).any(|service| {

@@ -11,13 +11,15 @@ use kinds::gateway::{
     GATEWAY_CONTROLLER, Gateway, GatewayClass, Gateways, GrpcRoute, HttpRoute, ReferenceGrant,
     Route, gateway_secrets, is_own_gateway_class,
 };
-use model::{GroupKind, Key, Object, Objects, Timestamp};
+use model::{GroupKind, Key, Object, Objects};
 use serde_json::{Value, json};
 use state::{Change, View};
 
 use super::{
+    gateway_address,
     gateway_status::{Author, class_status, gateway_status, route_status},
     ingress::address,
+    load_balancer,
 };
 use crate::{Controller, Inputs, Plan, batch::Batch};
 
@@ -64,9 +66,13 @@ fn counts(change: &Change) -> bool {
         return both(|namespace| json!(namespace.meta().labels));
     }
     if key.is::<Service>() {
-        let ports = |service: &Service| json!(service.spec.as_ref().map(|spec| &spec.ports));
-        let ports = |object: &Object| object.view::<Service>().map(ports);
-        return change.old.as_ref().map(ports) != change.new.as_ref().map(ports);
+        // A Service may free an address of the pool.
+        return both(|object| {
+            let service = object.view::<Service>();
+            let ports = service.and_then(|service| service.spec.as_ref()?.ports.as_ref());
+            let addresses = service.and_then(|s| s.status.as_ref()?.load_balancer.as_ref());
+            json!([ports, addresses])
+        });
     }
     key.is::<Secret>()
 }
@@ -110,7 +116,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     let classes = classes.filter(|class| class.view().is_some_and(is_own_gateway_class));
     let classes = classes.map(|class| (class, class_status(&Author::of(class, inputs.now))));
     let objects = surroundings(view);
-    let all = classes.chain(statuses(view, &objects, inputs.now));
+    let all = classes.chain(statuses(view, &objects, inputs));
     let changed = all.filter(|(object, status)| {
         !object.is_terminating() && object.value().get("status") != Some(status)
     });
@@ -124,8 +130,15 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
 }
 
 /// The status of each Gateway of the cluster's own class and of each route.
-fn statuses<'a>(view: &View, objects: &'a Objects, now: Timestamp) -> Vec<(&'a Object, Value)> {
-    let gateways = Gateways::of(objects);
+fn statuses<'a>(
+    view: &View,
+    objects: &'a Objects,
+    inputs: &Inputs<'_>,
+) -> Vec<(&'a Object, Value)> {
+    let (gateways, now) = (Gateways::of(objects), inputs.now);
+    let can_assign = !inputs.pool.is_empty() && gateways.iter().next().is_some();
+    let taken = can_assign.then(|| load_balancer::taken_addresses(view, inputs));
+    let dedicated = gateway_address::assign(&gateways, inputs.pool, taken.unwrap_or_default());
     let routes: Vec<(&Object, Route)> =
         objects.iter().filter_map(|object| Some((object, Route::of(object)?))).collect();
     let addresses: BTreeSet<String> =
@@ -133,7 +146,8 @@ fn statuses<'a>(view: &View, objects: &'a Objects, now: Timestamp) -> Vec<(&'a O
     let of_gateways = gateways.iter().map(|state| {
         let author = Author::of(state.object, now);
         let routes = routes.iter().map(|(_, route)| route);
-        (state.object, gateway_status(&author, &gateways, state, routes, &addresses))
+        let own = dedicated.get(state.object.key());
+        (state.object, gateway_status(&author, &gateways, state, routes, &addresses, own))
     });
     let of_routes = routes.iter().filter_map(|(object, route)| {
         Some((*object, route_status(&Author::of(object, now), &gateways, route)?))

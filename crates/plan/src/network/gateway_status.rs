@@ -3,10 +3,46 @@
 use std::collections::BTreeSet;
 
 use kinds::gateway::{
-    Fault, GATEWAY_CONTROLLER, GATEWAY_GROUP, GatewayState, Gateways, ListenerState, Route,
+    DEDICATED_ADDRESS, Fault, GATEWAY_CONTROLLER, GATEWAY_GROUP, GatewayState, Gateways,
+    ListenerState, Route,
 };
 use model::{Object, Timestamp};
 use serde_json::{Value, json};
+
+use super::gateway_address::Assignment;
+
+/// The features of the Gateway API whose conformance tests pass, sorted as the API asks.
+const FEATURES: [&str; 29] = [
+    "GRPCRoute",
+    "Gateway",
+    "GatewayHTTPListenerIsolation",
+    "GatewayPort8080",
+    "HTTPRoute",
+    "HTTPRoute303RedirectStatusCode",
+    "HTTPRoute307RedirectStatusCode",
+    "HTTPRoute308RedirectStatusCode",
+    "HTTPRouteBackendProtocolH2C",
+    "HTTPRouteBackendProtocolWebSocket",
+    "HTTPRouteBackendRequestHeaderModification",
+    "HTTPRouteBackendTimeout",
+    "HTTPRouteCORS",
+    "HTTPRouteDestinationPortMatching",
+    "HTTPRouteHostRewrite",
+    "HTTPRouteMethodMatching",
+    "HTTPRouteNamedRouteRule",
+    "HTTPRouteParentRefPort",
+    "HTTPRoutePathRedirect",
+    "HTTPRoutePathRewrite",
+    "HTTPRoutePortRedirect",
+    "HTTPRouteQueryParamMatching",
+    "HTTPRouteRequestMirror",
+    "HTTPRouteRequestMultipleMirrors",
+    "HTTPRouteRequestPercentageMirror",
+    "HTTPRouteRequestTimeout",
+    "HTTPRouteResponseHeaderModification",
+    "HTTPRouteSchemeRedirect",
+    "ReferenceGrant",
+];
 
 /// Most addresses in the status of a Gateway; its definition allows no more.
 const ADDRESSES_MAX: usize = 16;
@@ -54,7 +90,10 @@ fn unless<'a>(kind: &'a str, fault: Option<&'a Fault>) -> Condition<'a> {
 
 pub(super) fn class_status(author: &Author) -> Value {
     let accepted = ("Accepted", true, "Accepted", "every node that answers for Ingresses answers");
-    json!({ "conditions": author.conditions(&author.status["conditions"], &[accepted]) })
+    json!({
+        "conditions": author.conditions(&author.status["conditions"], &[accepted]),
+        "supportedFeatures": FEATURES.iter().map(|name| json!({ "name": name })).collect::<Value>(),
+    })
 }
 
 pub(super) fn gateway_status<'a>(
@@ -63,6 +102,7 @@ pub(super) fn gateway_status<'a>(
     state: &GatewayState<'_>,
     routes: impl Iterator<Item = &'a Route>,
     addresses: &BTreeSet<String>,
+    dedicated: Option<&Assignment>,
 ) -> Value {
     let mut attached = vec![0; state.listeners.len()];
     for route in routes {
@@ -77,10 +117,10 @@ pub(super) fn gateway_status<'a>(
     let wanted: Vec<&str> =
         wanted.iter().map(|at| at.value.as_str()).filter(|value| !value.is_empty()).collect();
     let usable = addresses.iter().filter(|at| wanted.is_empty() || wanted.contains(&at.as_str()));
-    let usable: Vec<Value> = usable
-        .take(ADDRESSES_MAX)
-        .map(|value| json!({ "type": "IPAddress", "value": value }))
-        .collect();
+    let usable: Vec<String> = match dedicated {
+        Some(Ok(address)) => vec![address.to_string()],
+        _ => usable.take(ADDRESSES_MAX).cloned().collect(),
+    };
     let known = author.status["listeners"].as_array();
     let listener = |(listener, attached): (&ListenerState<'_>, u32)| {
         let name = listener.listener.name.as_str();
@@ -101,17 +141,24 @@ pub(super) fn gateway_status<'a>(
         (_, true) => ("Accepted", true, "Accepted", ""),
         (open, _) => ("Accepted", open > 0, "ListenersNotValid", missing),
     };
-    let programmed = match (open, usable.is_empty(), wanted.is_empty()) {
+    let programmed = match (open, usable.is_empty() || addresses.is_empty(), wanted.is_empty()) {
         (0, ..) => ("Programmed", false, "Invalid", "no listener takes requests"),
         (_, true, true) => ("Programmed", false, "AddressNotAssigned", "no node answers for it"),
         (_, true, false) => {
-            let text =
-                "no node has one of spec.addresses: leave them out, or name a node's address";
+            let text = "none of spec.addresses can be used: leave them out, or name an address \
+                        of a node or a free one of loadBalancer.pool";
             ("Programmed", false, "AddressNotUsable", text)
         }
         (..) => ("Programmed", true, "Programmed", ""),
     };
-    let conditions = author.conditions(&author.status["conditions"], &[accepted, programmed]);
+    let dedicated = dedicated.map(|assignment| match assignment {
+        Ok(_) => (DEDICATED_ADDRESS, true, "Assigned", "the address serves only this Gateway"),
+        Err(fault) => unless(DEDICATED_ADDRESS, Some(fault)),
+    });
+    let conditions: Vec<_> = [accepted, programmed].into_iter().chain(dedicated).collect();
+    let conditions = author.conditions(&author.status["conditions"], &conditions);
+    let usable: Value =
+        usable.iter().map(|at| json!({ "type": "IPAddress", "value": at })).collect();
     json!({ "addresses": usable, "conditions": conditions, "listeners": listeners })
 }
 

@@ -22,7 +22,7 @@ use model::{Key, Object, Problem, Timestamp, fnv1a};
 use state::{Change, DesiredObject, View};
 
 use super::{
-    endpoint_slice,
+    endpoint_slice, gateway_address,
     pool::Pool,
     reserved::{self, SSH},
     slices::SERVICE_LABEL,
@@ -56,6 +56,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         let mut services = versions().filter_map(Object::view::<Service>);
         let ours = services.any(|service| concerns(service) || has_node_port(service));
         return if ours { all(view) } else { BTreeSet::new() };
+    }
+    if gateway_address::is_moved_by(change) {
+        return all(view);
     }
     if change.key.is::<Node>() {
         let seen = |o: &Option<Object>| o.as_ref().and_then(|o| Site::of(o.view()?));
@@ -155,6 +158,8 @@ struct Books {
     taken: BTreeMap<(Option<IpAddr>, i32, String), String>,
     /// The addresses of the pool that Services have.
     used: BTreeSet<IpAddr>,
+    /// The addresses of the pool that Gateways have, with all their ports.
+    gateways: BTreeMap<IpAddr, String>,
 }
 
 impl Books {
@@ -178,7 +183,8 @@ impl Books {
     ) -> Result<(), Refusal> {
         let place = address.map_or("the nodes".to_owned(), |ip| ip.to_string());
         for (port, protocol) in ports(spec) {
-            if let Some(holder) = self.taken.get(&(address, port, protocol.clone())) {
+            let gateway = address.and_then(|address| self.gateways.get(&address));
+            if let Some(holder) = gateway.or(self.taken.get(&(address, port, protocol.clone()))) {
                 let message = format!("port {port}/{protocol} of {place} belongs to {holder}");
                 return Err(Refusal { reason: "PortTaken", message });
             }
@@ -201,7 +207,7 @@ impl Books {
         pool: &Pool,
     ) -> Result<IpAddr, Refusal> {
         let wanted = spec.load_balancer_ip.as_deref().filter(|ip| !ip.is_empty());
-        // An annotation may be meant for another cluster, so one outside the pool is no refusal.
+        // An annotation may be meant for another cluster, so one outside the pool is ignored.
         let wanted = wanted.or_else(|| requested_of_pool(service, pool));
         let address = match wanted {
             Some(text) => {
@@ -217,7 +223,8 @@ impl Books {
                 let kept = addresses(service).into_iter().filter(is_kept);
                 let start = fnv1a(key.to_path().as_bytes());
                 let all = kept.chain(pool.from(start).map(IpAddr::V4));
-                let mut free = all.filter(|ip| !self.used.contains(ip));
+                let mut free =
+                    all.filter(|ip| !self.used.contains(ip) && !self.gateways.contains_key(ip));
                 free.next().ok_or_else(|| Refusal {
                     reason: "PoolExhausted",
                     message: "every address of the cluster's pool belongs to a Service".to_owned(),
@@ -236,6 +243,8 @@ fn assigned_addresses(
 ) -> BTreeMap<Key, Result<BTreeSet<IpAddr>, Refusal>> {
     let sites = sites(view);
     let mut books = Books::new(&sites, inputs.servers);
+    let gateways = gateway_address::holders(view).into_iter();
+    books.gateways = gateways.map(|(address, key)| (address, key.to_string())).collect();
     let ours = view.list::<Service>(None).filter(|(o, s)| is_ours(s) && !o.is_terminating());
     let mut ours: Vec<(&Object, &Service)> = ours.collect();
     let age = |object: &Object| object.meta().creation_timestamp.as_ref().map(Timestamp::from);
@@ -258,6 +267,14 @@ fn assigned_addresses(
         (key.clone(), found)
     };
     ours.into_iter().map(give).collect()
+}
+
+/// The addresses that no Gateway may have: those of nodes, and those that Services have or get in
+/// the same round.
+pub(super) fn taken_addresses(view: &View, inputs: &Inputs<'_>) -> BTreeSet<IpAddr> {
+    let planned = assigned_addresses(view, inputs).into_values().flatten().flatten();
+    let present = view.list::<Service>(None).flat_map(|(_, service)| addresses(service));
+    planned.chain(present).chain(sites(view).into_iter().flat_map(|site| site.addresses)).collect()
 }
 
 /// The first address that a Service asks for and that the pool has.

@@ -12,6 +12,7 @@ pub(super) mod endpoint_slice;
 pub(super) mod endpoints;
 pub(super) mod external_ips;
 pub(super) mod gateway;
+mod gateway_address;
 mod gateway_status;
 pub(super) mod ingress;
 pub(super) mod ingress_class;

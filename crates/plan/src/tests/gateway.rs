@@ -6,7 +6,7 @@ use model::{Key, NodeName};
 use serde_json::{Value, json};
 
 use super::{ingress::node, world::World};
-use crate::cluster::assign::objects_for;
+use crate::{Pool, cluster::assign::objects_for};
 
 fn object(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
     json!({
@@ -166,4 +166,77 @@ fn only_nodes_that_answer_get_the_secrets_of_gateways() {
     };
     assert!(has("answers", "cert") && !has("answers", "other"));
     assert!(!has("off", "cert") && !has("off", "other"));
+}
+
+fn named(name: &str, address: Option<&str>) -> Value {
+    let mut gateway = gateway(json!([http()]));
+    gateway["metadata"]["name"] = name.into();
+    if let Some(address) = address {
+        gateway["spec"]["addresses"] = json!([{ "value": address }]);
+    }
+    gateway
+}
+
+/// The first address of a Gateway, and the reason of its last condition.
+fn placement(world: &World, name: &str) -> String {
+    let status = status::<Gateway>(world, "default", name);
+    let address = status["addresses"][0]["value"].as_str().unwrap_or("none");
+    format!("{address} {}", reasons(&status).last().unwrap())
+}
+
+fn world_with_pool(range: &str) -> World {
+    let mut world = World::new();
+    world.pool = Pool::parse(&[range.to_owned()]).unwrap();
+    node(&mut world, "a", "192.0.2.1", Some("True"));
+    world
+}
+
+#[test]
+fn gateways_with_one_port_and_host_get_dedicated_addresses_and_keep_them() {
+    let mut world = world_with_pool("192.0.2.10-192.0.2.11");
+    world.put(named("one", None));
+    world.settle();
+    assert_eq!(placement(&world, "one"), "192.0.2.1 Programmed");
+    world.put(named("two", None));
+    world.settle();
+    let mut both = [placement(&world, "one"), placement(&world, "two")];
+    let kept = both[0].clone();
+    both.sort();
+    assert_eq!(both, ["192.0.2.10 Assigned", "192.0.2.11 Assigned"]);
+    world.put(named("three", None));
+    world.settle();
+    assert_eq!(placement(&world, "three"), "192.0.2.1 AddressShared");
+    assert_eq!(world.messages("AddressShared").len(), 1);
+    world.delete::<Gateway>("default", "two");
+    world.settle();
+    assert!(placement(&world, "three").ends_with("Assigned"));
+    world.delete::<Gateway>("default", "three");
+    world.settle();
+    assert_eq!(placement(&world, "one"), kept);
+    assert_eq!(world.full_pass(), Vec::<String>::new());
+}
+
+#[test]
+fn a_service_and_a_gateway_never_share_an_address() {
+    let mut world = world_with_pool("192.0.2.10-192.0.2.10");
+    let mut balancer = service();
+    balancer["spec"]["type"] = "LoadBalancer".into();
+    let address = |world: &World| {
+        status::<Service>(world, "default", "web")["loadBalancer"]["ingress"][0]["ip"].clone()
+    };
+    world.put(named("one", Some("192.0.2.10")));
+    world.put(balancer.clone());
+    world.settle();
+    assert_eq!(address(&world), "192.0.2.10");
+    assert_eq!(placement(&world, "one"), "none AddressTaken");
+    world.delete::<Service>("default", "web");
+    world.settle();
+    assert_eq!(placement(&world, "one"), "192.0.2.10 Assigned");
+    balancer["spec"]["loadBalancerIP"] = "192.0.2.10".into();
+    world.put(balancer);
+    world.settle();
+    assert_eq!(address(&world), Value::Null);
+    world.delete::<Gateway>("default", "one");
+    world.settle();
+    assert_eq!(address(&world), "192.0.2.10");
 }

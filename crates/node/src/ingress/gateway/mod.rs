@@ -8,11 +8,11 @@ mod changes;
 mod request_match;
 mod rule;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc};
 
 use kinds::{
     HostOwners,
-    gateway::{Gateways, GrpcRoute, HttpRoute, Route as ApiRoute},
+    gateway::{Attachment, GatewayState, Gateways, GrpcRoute, HttpRoute, Route as ApiRoute},
 };
 use model::{Key, Objects};
 
@@ -21,7 +21,15 @@ use super::{Certificate, Decision, Request, backends::Backends, hosts::precision
 
 pub use changes::{Changes, Mirror};
 
-/// The listeners of all Gateways, by port.
+/// The listeners of all Gateways, by the address to which clients connect.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Addresses {
+    /// At the addresses of nodes, which Gateways share with each other and with Ingresses.
+    pub(super) shared: Listeners,
+    pub(super) dedicated: BTreeMap<IpAddr, Listeners>,
+}
+
+/// The listeners at one address, by port.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Listeners {
     ports: BTreeMap<u16, Port>,
@@ -54,24 +62,14 @@ impl Match<'_> {
     }
 }
 
-impl Listeners {
+impl Addresses {
     pub(super) fn of(objects: &Objects) -> Self {
         let gateways = Gateways::of(objects);
         let mut all = Self::default();
         for state in gateways.iter() {
-            for open in state.listeners.iter().filter(|listener| listener.is_open()) {
-                let host = open.listener.hostname.as_deref().unwrap_or_default();
-                let host = host.to_ascii_lowercase();
-                let port = all.ports.entry(open.listener.port).or_default();
-                port.is_tls = open.is_tls();
-                port.listeners.entry(host.clone()).or_default();
-                if let Some(certificate) = &open.certificate {
-                    let own = || Certificate::Own(Arc::new(certificate.clone()));
-                    all.certificates.entry(host).or_insert_with(own);
-                }
-            }
+            all.serving(state).for_each(|listeners| listeners.open(state));
         }
-        if all.ports.is_empty() {
+        if all.iter().all(|listeners| listeners.ports.is_empty()) {
             return all;
         }
         let routes = objects.of_kind::<HttpRoute>(None).chain(objects.of_kind::<GrpcRoute>(None));
@@ -84,13 +82,19 @@ impl Listeners {
         for route in &routes {
             all.put(route, &gateways, &backends);
         }
-        for port in all.ports.values_mut() {
-            for listener in port.listeners.values_mut() {
-                // The sort is stable: among equal rules, the one that was added first stays first.
-                listener.0.values_mut().for_each(|rules| rules.sort_by_key(|(one, _)| one.rank()));
-            }
-        }
+        all.dedicated.values_mut().chain([&mut all.shared]).for_each(Listeners::sort);
         all
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Listeners> {
+        [&self.shared].into_iter().chain(self.dedicated.values())
+    }
+
+    /// The listeners of each address at which a Gateway is served.
+    fn serving(&mut self, state: &GatewayState<'_>) -> impl Iterator<Item = &mut Listeners> {
+        let address = state.gateway.dedicated_address();
+        let own = address.map(|address| self.dedicated.entry(address.into()).or_default());
+        own.into_iter().chain(state.gateway.is_served_at_nodes().then_some(&mut self.shared))
     }
 
     /// Adds the rules of a route to every listener to which the route is attached.
@@ -98,23 +102,54 @@ impl Listeners {
         let mut rules = None;
         for parent in &route.spec.parent_refs {
             let Some(Ok(attachments)) = gateways.listeners_of(route, parent) else { continue };
-            let state = route.gateway_of(parent).and_then(|key| gateways.get(&key));
-            for (place, hosts) in attachments {
-                let Some(open) = state.map(|s| &s.listeners[place]).filter(|l| l.is_open()) else {
-                    continue;
-                };
-                let host = open.listener.hostname.as_deref().unwrap_or_default();
-                let port = self.ports.entry(open.listener.port).or_default();
-                let listener = port.listeners.entry(host.to_ascii_lowercase()).or_default();
-                let rules = rules.get_or_insert_with(|| rule::rules(route, gateways, backends));
-                for host in hosts {
-                    let known = listener.0.entry(host).or_default();
-                    // Two parents of a route can be the same listener.
-                    let new = rules.iter().filter(|rule| !known.contains(rule));
-                    let new: Vec<_> = new.cloned().collect();
-                    known.extend(new);
-                }
+            let Some(state) = route.gateway_of(parent).and_then(|key| gateways.get(&key)) else {
+                continue;
+            };
+            let rules = rules.get_or_insert_with(|| rule::rules(route, gateways, backends));
+            self.serving(state).for_each(|listeners| listeners.put(state, &attachments, rules));
+        }
+    }
+}
+
+impl Listeners {
+    /// Adds the listeners of a Gateway that accept requests, without rules.
+    fn open(&mut self, state: &GatewayState<'_>) {
+        for open in state.listeners.iter().filter(|listener| listener.is_open()) {
+            let host = open.listener.hostname.as_deref().unwrap_or_default().to_ascii_lowercase();
+            let port = self.ports.entry(open.listener.port).or_default();
+            port.is_tls = open.is_tls();
+            port.listeners.entry(host.clone()).or_default();
+            if let Some(certificate) = &open.certificate {
+                let own = || Certificate::Own(Arc::new(certificate.clone()));
+                self.certificates.entry(host).or_insert_with(own);
             }
+        }
+    }
+
+    fn put(
+        &mut self,
+        state: &GatewayState<'_>,
+        attachments: &[Attachment],
+        rules: &[(RequestMatch, Arc<Rule>)],
+    ) {
+        for (place, hosts) in attachments {
+            let Some(open) = state.listeners.get(*place).filter(|l| l.is_open()) else { continue };
+            let host = open.listener.hostname.as_deref().unwrap_or_default();
+            let port = self.ports.entry(open.listener.port).or_default();
+            let listener = port.listeners.entry(host.to_ascii_lowercase()).or_default();
+            for host in hosts {
+                let known = listener.0.entry(host.clone()).or_default();
+                // Two parents of a route can be the same listener.
+                let new: Vec<_> = rules.iter().filter(|r| !known.contains(r)).cloned().collect();
+                known.extend(new);
+            }
+        }
+    }
+
+    /// The sort is stable: among equal rules, the one that was added first stays first.
+    fn sort(&mut self) {
+        for listener in self.ports.values_mut().flat_map(|port| port.listeners.values_mut()) {
+            listener.0.values_mut().for_each(|rules| rules.sort_by_key(|(one, _)| one.rank()));
         }
     }
 

@@ -31,8 +31,7 @@ pub(super) struct Rule {
     /// The route that is named in answers of the proxy itself.
     own: Arc<Route>,
     backends: Vec<Backend>,
-    redirect: Option<RequestRedirect>,
-    cors: Option<Cors>,
+    responders: Responders,
     /// Whether the route has a setting that cannot be carried out, which may restrict access.
     is_closed: bool,
 }
@@ -43,6 +42,25 @@ struct Backend {
     /// `None` if the route must not or cannot use the Service.
     route: Option<Arc<Route>>,
     changes: Arc<Changes>,
+    responders: Responders,
+}
+
+/// The filters by which the proxy may answer a request itself.
+#[derive(Clone, Debug, PartialEq)]
+struct Responders {
+    redirect: Option<RequestRedirect>,
+    cors: Option<Cors>,
+}
+
+impl Responders {
+    /// The first filter of each type counts.
+    fn of<'a>(filters: &(impl Iterator<Item = &'a RouteFilter> + Clone)) -> Self {
+        let filter = |name: &str| filters.clone().find(|filter| filter.type_ == name);
+        Self {
+            redirect: filter("RequestRedirect").map(|filter| filter.request_redirect.clone()),
+            cors: filter("CORS").map(|filter| changes::cors(&filter.cors)),
+        }
+    }
 }
 
 /// The Services to which a route sends requests.
@@ -91,14 +109,13 @@ pub(super) fn rules(
                 weight: backend.weight,
                 route: endpoints(&backend.reference),
                 changes: Arc::new(changes),
+                responders: Responders::of(&backend.filters.iter().chain(&api.filters)),
             }
         };
-        let filter = |name: &str| api.filters.iter().find(|filter| filter.type_ == name);
         let rule = Arc::new(Rule {
             own: Arc::new(Route::new(&route.key, "", &settings, Destination::default())),
             backends: api.backend_refs.iter().map(backend).collect(),
-            redirect: filter("RequestRedirect").map(|filter| filter.request_redirect.clone()),
-            cors: filter("CORS").map(|filter| changes::cors(&filter.cors)),
+            responders: Responders::of(&api.filters.iter()),
             is_closed,
         });
         let every = [HttpMatch::default()];
@@ -144,21 +161,23 @@ impl Rule {
         if self.is_closed {
             return answer(500, "the route cannot be carried out; its status says why", Vec::new());
         }
-        let headers = match &self.cors {
+        let backend = self.backend(request.random);
+        let responders = backend.map_or(&self.responders, |backend| &backend.responders);
+        let headers = match &responders.cors {
             Some(cors) => cors::of_route(cors, request),
             None => Vec::new(),
         };
         let is_preflight = request.method == "OPTIONS"
             && (request.header)("access-control-request-method").is_some();
-        if self.cors.is_some() && is_preflight {
+        if responders.cors.is_some() && is_preflight {
             return answer(204, "", headers);
         }
-        if let Some(redirect) = &self.redirect {
+        if let Some(redirect) = &responders.redirect {
             let location = changes::location(redirect, &matched.path, request);
             let status = redirect.status_code.unwrap_or(302);
             return answer(status, "redirected", vec![("location", location)]);
         }
-        let Some((route, changes)) = self.backend(request.random) else {
+        let Some(Backend { route: Some(route), changes, .. }) = backend else {
             let words = "the route names no Service that may answer; its status says why";
             return answer(500, words, headers);
         };
@@ -170,17 +189,16 @@ impl Rule {
         })
     }
 
-    /// The Service that a random number selects; `None` if it cannot answer.
-    fn backend(&self, random: u32) -> Option<(&Arc<Route>, &Arc<Changes>)> {
+    /// The Service that a random number selects.
+    fn backend(&self, random: u32) -> Option<&Backend> {
         let total: u64 = self.backends.iter().map(|backend| u64::from(backend.weight)).sum();
         let mut left = u64::from(random).checked_rem(total)?;
-        let found = self.backends.iter().find(|backend| {
+        self.backends.iter().find(|backend| {
             let weight = u64::from(backend.weight);
             let is_it = left < weight;
             left = left.saturating_sub(weight);
             is_it
-        })?;
-        Some((found.route.as_ref()?, &found.changes))
+        })
     }
 }
 
@@ -189,7 +207,7 @@ impl fmt::Display for Rule {
         if self.is_closed {
             return f.write_str("closed");
         }
-        if let Some(redirect) = &self.redirect {
+        if let Some(redirect) = &self.responders.redirect {
             return write!(f, "redirect {}", redirect.status_code.unwrap_or(302));
         }
         if self.backends.is_empty() {

@@ -258,3 +258,39 @@ fn changes_reach_the_request() {
     assert_eq!(changes.mirrors[0].route.service, "b");
     assert!(changes.mirrors[0].takes(99));
 }
+
+#[test]
+fn a_backend_may_have_its_own_redirect() {
+    let filter = json!({ "type": "RequestRedirect", "requestRedirect": { "scheme": "https" } });
+    let rules = json!([{ "backendRefs": [{ "name": "a", "port": 80, "filters": [filter] }] }]);
+    assert_eq!(outcomes(rules, &[("GET", "/x", &[])]), ["302 location: https://a.example/x"]);
+}
+
+#[test]
+fn a_dedicated_address_serves_only_its_gateway() {
+    let site = |name: &str, address: &str| {
+        let (mut gateway, mut route) = (open(), route(name, &[], json!([{}])));
+        gateway["metadata"]["name"] = name.into();
+        gateway["status"] = json!({
+            "addresses": [{ "value": address }],
+            "conditions": [{ "type": kinds::gateway::DEDICATED_ADDRESS, "status": "True" }],
+        });
+        route["spec"]["parentRefs"][0]["name"] = name.into();
+        let matches = json!([{ "path": { "type": "PathPrefix", "value": format!("/{name}") } }]);
+        route["spec"]["rules"] = json!([{ "matches": matches, "backendRefs": to(name) }]);
+        [gateway, route]
+    };
+    let (a, mut b) = (site("a", "192.0.2.10"), site("b", "192.0.2.11"));
+    b[0]["spec"]["addresses"] = json!([{ "value": "192.0.2.11" }]);
+    let other = ingress("c", "", &[path("Prefix", "/c", "c")]);
+    let all = services(&["a", "b", "c"]).into_iter().chain(a).chain(b).chain([other]);
+    let routes = Routes::of(&objects(all));
+    let answers = |address: &str| {
+        ["a", "b", "c"]
+            .map(|p| shown(decide(&routes, "GET", &format!("http://{address}/{p}"), &[])))
+    };
+    assert_eq!(answers("192.0.2.10"), ["a", "404", "404"]);
+    assert_eq!(answers("192.0.2.11"), ["404", "b", "404"]);
+    // Only the Gateway that asks for its address is absent from the addresses of nodes.
+    assert_eq!(answers("192.0.2.1"), ["a", "404", "c"]);
+}
