@@ -257,6 +257,14 @@ pub struct SourceConfig {
     /// absent, the branch keeps all commits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status_commits_max: Option<usize>,
+    /// Whether the branch `mainstay/status` is written (true). Without it, a cluster that is
+    /// rebuilt from the repository does not know its nodes and the addresses of its Services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status_branch: Option<bool>,
+    /// Most pushes of the status branch and the notes in any minute: 2 or more, or 0 for no limit.
+    /// When absent, 6, and no limit for a repository on this machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status_pushes_per_minute: Option<usize>,
 }
 
 /// An installation of a GitHub App.

@@ -19,6 +19,7 @@ mod oversized;
 mod pause;
 mod publish;
 mod push;
+mod push_budget;
 mod retry;
 mod session;
 #[cfg(test)]
@@ -35,7 +36,9 @@ pub use entries::{entries, fit_in_entry, split_report};
 pub use follow::{FollowWork, Follower, Tip, poll_after, tip};
 pub use keep::{KeepWork, Keeper};
 pub use notify::{NoticeWork, Notifier};
-pub use publish::{PublishWork, Publisher, StatusCommit, StatusScope, status_commit};
+pub use publish::{
+    PublishPolicy, PublishWork, Publisher, StatusCommit, StatusScope, status_commit,
+};
 pub use push::Pusher;
 pub use session::{Reply, Session, SessionWork, greeting, replaced_pods, reply, welcome};
 pub use units::{DueUnit, UnitFiles, UnitsRound, UnitsWork, concerns};

@@ -1,13 +1,36 @@
 //! The status branch, the notes on commits, and the notices for receivers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZero,
+};
 
+use kinds::CommitState;
 use model::{CommitId, CommitName, Revision, Timestamp};
 use plan::Hearer;
 use report::Burst;
 use state::{Command, View};
 
-use super::retry::Retry;
+use super::{push_budget::PushBudget, retry::Retry};
+
+/// The pushes of a minute that are kept for the verdict on a commit: the branch, and its note.
+const RESERVED_PUSHES: usize = 2;
+
+/// What the publisher may push. The default has the branch and no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PublishPolicy {
+    /// Whether the status branch is written; notes always are.
+    pub has_branch: bool,
+    /// Most pushes of the branch and the notes in any minute; at least 2, since a commit's note
+    /// follows the branch without a pause.
+    pub pushes_per_minute: Option<NonZero<usize>>,
+}
+
+impl Default for PublishPolicy {
+    fn default() -> Self {
+        Self { has_branch: true, pushes_per_minute: None }
+    }
+}
 
 /// The part of the status branch that a commit writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +56,7 @@ pub enum PublishWork {
 ///
 /// The branch comes before the notes, so that a note never describes a state that the branch does
 /// not show yet. Receivers get their notices together with the branch: a commit whose record still
-/// changes would be reported twice.
+/// changes would be reported twice. They do not wait when the limit of pushes delays the branch.
 #[derive(Clone, Debug)]
 pub struct Publisher {
     /// The receivers of notices.
@@ -41,7 +64,13 @@ pub struct Publisher {
     /// Notes whose notices are in the outbox: a note may wait for the remote longer than they do.
     with_notices: BTreeSet<u64>,
     burst: Burst,
+    /// The changes since receivers last got their notices.
+    notice_burst: Burst,
+    has_branch: bool,
+    budget: PushBudget,
     retry: Retry,
+    /// Whether the last attempt to write the branch and the notes wrote both.
+    has_succeeded: bool,
     /// Whether the branch was begun for a cluster that had none.
     has_begun: bool,
     scope: StatusScope,
@@ -54,6 +83,8 @@ enum Step {
     None,
     /// The branch alone.
     Begin(View),
+    /// The notices alone.
+    NoticesAhead(View),
     Notices(View),
     Branch(View),
     Notes(View),
@@ -66,11 +97,22 @@ impl Publisher {
             receivers,
             with_notices: BTreeSet::new(),
             burst: Burst::default(),
+            notice_burst: Burst::default(),
+            has_branch: true,
+            budget: PushBudget::default(),
             retry: Retry::default(),
+            has_succeeded: false,
             has_begun: false,
             scope: StatusScope::Changes,
             step: Step::None,
         }
+    }
+
+    /// The same publisher with another policy.
+    #[must_use]
+    pub fn with_policy(self, policy: PublishPolicy) -> Self {
+        let budget = PushBudget::new(policy.pushes_per_minute);
+        Self { has_branch: policy.has_branch, budget, ..self }
     }
 
     /// The next work, if some is due. [`ended`](Self::ended) must follow each work.
@@ -96,14 +138,27 @@ impl Publisher {
     /// When to ask for the next work if State does not change before.
     pub fn wake_at(&mut self, view: &View, now: Timestamp) -> Option<Timestamp> {
         self.burst.see(view, now);
-        let begins = self.is_first(view).then_some(now);
-        let due = begins.or_else(|| self.burst.due())?;
+        let due = if self.is_first(view) {
+            self.budget.free_at(1, now).unwrap_or(now)
+        } else {
+            let due = self.burst.due()?;
+            let next = self.delayed_until(view, now).map(|free| {
+                self.notice_burst.see(view, now);
+                self.notice_burst.due().map_or(free, |notices| notices.min(free))
+            });
+            next.map_or(due, |next| next.max(due))
+        };
         Some(self.retry.at(now).map_or(due, |again| again.max(due)))
     }
 
     /// Whether the branch shows everything, as far as this leader knows.
     pub fn is_idle(&self) -> bool {
         self.burst.due().is_none()
+    }
+
+    /// Whether the remote takes the pushes, or none is needed.
+    pub fn is_healthy(&self) -> bool {
+        self.has_succeeded || self.is_idle()
     }
 
     /// Notes that the branch has lost commits, so that the last work comes again with all files.
@@ -113,41 +168,62 @@ impl Publisher {
 
     /// Notes how the last work ended. After a failure, everything that is due then comes again.
     pub fn ended(&mut self, is_done: bool, now: Timestamp) {
-        match is_done {
-            true => self.advance(),
-            false => {
-                self.step = Step::None;
-                self.retry.failed(now);
-            }
+        // A push that failed counts too: it may have arrived.
+        match &self.step {
+            Step::Begin(_) | Step::Branch(_) => self.budget.spend(now),
+            Step::Notes(view) if has_notes(view) => self.budget.spend(now),
+            _ => {}
+        }
+        if is_done {
+            self.advance();
+        } else {
+            (self.step, self.has_succeeded) = (Step::None, false);
+            self.retry.failed(now);
         }
     }
 
     /// A person who starts a cluster looks for the branch, and the pods of a large commit take
     /// longer than a push: the first commit does not wait for the end of its burst.
     fn is_first(&self, view: &View) -> bool {
-        !self.has_begun && view.exported() == Revision(0) && view.head().is_some()
+        self.has_branch
+            && !self.has_begun
+            && view.exported() == Revision(0)
+            && view.head().is_some()
     }
 
     fn begin(&mut self, view: &View, now: Timestamp) -> Option<Step> {
         if self.is_first(view) {
-            return Some(Step::Begin(view.clone()));
+            return self.budget.free_at(1, now).is_none().then(|| Step::Begin(view.clone()));
         }
-        let is_due = self.burst.due().is_some_and(|at| at <= now);
-        is_due.then(|| Step::Notices(view.clone()))
+        self.burst.due().filter(|at| *at <= now)?;
+        if self.delayed_until(view, now).is_none() {
+            return Some(Step::Notices(view.clone()));
+        }
+        self.notice_burst.see(view, now);
+        let is_due = self.notice_burst.due().is_some_and(|at| at <= now);
+        is_due.then(|| Step::NoticesAhead(view.clone()))
+    }
+
+    /// The time until which the limit of pushes delays a View; `None` if it does not.
+    fn delayed_until(&mut self, view: &View, now: Timestamp) -> Option<Timestamp> {
+        let pushes = usize::from(self.has_branch) + usize::from(has_notes(view));
+        let reserve = if pushes == 0 || has_verdict(view) { 0 } else { RESERVED_PUSHES };
+        self.budget.free_at(pushes + reserve, now)
     }
 
     /// The work of the present step; `None` when there is nothing to do.
     fn work(&self, now: Timestamp) -> Option<PublishWork> {
         match &self.step {
             Step::None => None,
-            Step::Notices(view) => {
+            Step::NoticesAhead(view) | Step::Notices(view) => {
                 let fresh = view.due_notes().filter(|(id, _)| !self.with_notices.contains(id));
                 let notes: Vec<(u64, CommitName)> = fresh.map(|(id, c)| (id, c.clone())).collect();
                 let commands = plan::notices(view, &self.receivers, &notes, now);
                 (!commands.is_empty()).then_some(PublishWork::Notify(commands))
             }
-            Step::Begin(view) | Step::Branch(view) => (view.exported() < view.revision())
-                .then(|| PublishWork::Show(Box::new(view.clone()), self.scope)),
+            Step::Begin(view) | Step::Branch(view) => (self.has_branch
+                && view.exported() < view.revision())
+            .then(|| PublishWork::Show(Box::new(view.clone()), self.scope)),
             Step::Notes(view) => {
                 let done: Vec<Command> =
                     view.due_notes().map(|(id, _)| Command::Done(id)).collect();
@@ -167,8 +243,12 @@ impl Publisher {
                 (self.has_begun, self.scope) = (true, StatusScope::Changes);
                 Step::None
             }
+            Step::NoticesAhead(view) => {
+                self.notified(&view);
+                Step::None
+            }
             Step::Notices(view) => {
-                self.with_notices = view.due_notes().map(|(id, _)| id).collect();
+                self.notified(&view);
                 Step::Branch(view)
             }
             Step::Branch(view) => {
@@ -177,11 +257,30 @@ impl Publisher {
             }
             Step::Notes(view) => {
                 self.burst.shown(&view);
-                self.retry = Retry::default();
+                (self.retry, self.has_succeeded) = (Retry::default(), true);
                 Step::None
             }
         };
     }
+
+    fn notified(&mut self, view: &View) {
+        self.with_notices = view.due_notes().map(|(id, _)| id).collect();
+        self.notice_burst.shown(view);
+    }
+}
+
+/// Whether a note must be pushed.
+fn has_notes(view: &View) -> bool {
+    view.due_notes().any(|(_, name)| name.is_main())
+}
+
+/// Whether a note that must be pushed has the result that a person waits for. Commits of other
+/// sources do not count, so that no team can use up the reserve.
+fn has_verdict(view: &View) -> bool {
+    use CommitState::{Degraded, Healthy, Held, Refused};
+    let commits = view.due_notes().filter(|(_, name)| name.is_main());
+    let mut states = commits.filter_map(|(_, name)| Some(view.commit(name)?.status.state));
+    states.any(|state| matches!(state, Healthy | Degraded | Refused | Held))
 }
 
 /// A commit for the status branch.

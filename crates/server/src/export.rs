@@ -15,8 +15,9 @@ use std::{
     time::Duration,
 };
 
+use config::SourceConfig;
 use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
-use lead::{PublishWork, StatusScope, status_commit};
+use lead::{PublishPolicy, PublishWork, StatusScope, status_commit};
 use model::CommitId;
 use plan::Hearer;
 use state::{Command, View};
@@ -29,6 +30,18 @@ const PUSH_SECONDS_MAX: u64 = 60;
 
 /// Most status commits between two counts of the branch's commits: a count reads all of them.
 const COUNT_EVERY: usize = 256;
+
+/// Most status pushes in a minute by default: what GitHub recommends for one repository.
+const PUSHES_PER_MINUTE: usize = 6;
+
+/// What the exporter may push to a remote.
+fn policy(source: &SourceConfig, remote: &git::Remote) -> PublishPolicy {
+    let default = if remote.local_path().is_some() { 0 } else { PUSHES_PER_MINUTE };
+    PublishPolicy {
+        has_branch: source.status_branch.unwrap_or(true),
+        pushes_per_minute: NonZero::new(source.status_pushes_per_minute.unwrap_or(default)),
+    }
+}
 
 /// The counts of the exporter, for metrics.
 #[derive(Debug, Default)]
@@ -59,6 +72,7 @@ pub(super) struct Exporter {
     receivers: Vec<Hearer>,
     /// The length at which the status branch begins again.
     commits_max: Option<NonZero<usize>>,
+    policy: PublishPolicy,
 }
 
 impl Exporter {
@@ -68,15 +82,17 @@ impl Exporter {
         mirror: Arc<Mirror>,
         stats: Arc<ExportStats>,
         receivers: Vec<Hearer>,
-        commits_max: Option<NonZero<usize>>,
+        source: &SourceConfig,
     ) -> Self {
-        Self { store, mirror, stats, receivers, commits_max }
+        let commits_max = source.status_commits_max.and_then(NonZero::new);
+        let policy = policy(source, mirror.remote());
+        Self { store, mirror, stats, receivers, commits_max, policy }
     }
 
     /// Writes what is due whenever this server leads, until `stop`.
     pub(super) async fn run(self, stop: CancellationToken) {
         let (mut views, mut roles) = (self.store.views(), self.store.roles());
-        let begin = || lead::Publisher::new(self.receivers.clone());
+        let begin = || lead::Publisher::new(self.receivers.clone()).with_policy(self.policy);
         let mut publisher = begin();
         let mut count_at = 1;
         while !stop.is_cancelled() {
@@ -196,4 +212,26 @@ async fn notes(mirror: &Arc<Mirror>, notes: BTreeMap<CommitId, String>) -> Resul
 /// The author of mainstay's own commits.
 pub(super) fn us() -> Person {
     Person { name: "mainstay".into(), email: "mainstay@localhost".into(), at: clock::now() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_repository_on_this_machine_has_no_limit_by_default() {
+        for (text, limit) in [
+            ("url: https://git.test/a", Some(6)),
+            ("url: ssh://git.test/a", Some(6)),
+            ("url: /srv/a.git", None),
+            ("{url: 'https://git.test/a', statusPushesPerMinute: 0}", None),
+            ("{url: /srv/a.git, statusPushesPerMinute: 2}", Some(2)),
+        ] {
+            let source: SourceConfig = config::read_yaml(text.as_bytes()).unwrap();
+            let policy = policy(&source, &crate::remote(&source).unwrap());
+            assert_eq!(policy.pushes_per_minute.map(NonZero::get), limit, "{text}");
+        }
+        let source = config::read_yaml(b"{url: /a, statusPushesPerMinute: 1}").unwrap();
+        assert!(crate::check_source(&source).unwrap_err().to_string().contains("2 or more"));
+    }
 }

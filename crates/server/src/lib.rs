@@ -485,6 +485,7 @@ fn log_keys(dir: &Path, config: &ServerConfig) -> raft::KeyFile {
 pub fn check_source(config: &SourceConfig) -> Result<(), Error> {
     remote(config)?;
     deadlines(config)?;
+    limits(config)?;
     signers(config)?;
     age_keys(config)?;
     hook_secret(config).map(drop)
@@ -552,6 +553,15 @@ fn deadlines(config: &SourceConfig) -> Result<(), Error> {
     }
 }
 
+/// Refuses limits with which the repository could not be used.
+fn limits(config: &SourceConfig) -> Result<(), Error> {
+    if config.status_pushes_per_minute == Some(1) {
+        let why = "a commit's result takes two pushes: write 2 or more, or 0 for no limit";
+        return Err(Error::Config(format!("source.statusPushesPerMinute: {why}")));
+    }
+    Ok(())
+}
+
 fn remote(config: &SourceConfig) -> Result<Remote, Error> {
     let remote = Remote::new(config.url.clone(), reference(&config.reference)?, auth(config)?)?;
     let anchors = TrustAnchors::file_or_system(config.ca_file.as_deref());
@@ -571,6 +581,7 @@ async fn open_mirror(
     remote: Remote,
 ) -> Result<Arc<Mirror>, Error> {
     deadlines(config)?;
+    limits(config)?;
     let dir = dir.join("mirror.git");
     let key = signing_key(config)?;
     let open = move || Ok::<_, git::Error>(Mirror::open(dir, remote)?.signing(key));

@@ -3,6 +3,7 @@
 
 mod admit;
 mod drive;
+mod push_limit;
 mod session;
 
 use std::time::Duration;

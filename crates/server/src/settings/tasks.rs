@@ -1,6 +1,6 @@
 //! Runs the loops that depend on cluster-wide settings, and restarts one when its settings change.
 
-use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use config::Section;
 use futures_util::future::{OptionFuture, join_all};
@@ -59,9 +59,9 @@ pub(crate) fn spawn(
     loops.spawn(restarter.run(&[Section::Notify], |server, active, stop| {
         let notify = active.config.notify.iter();
         let hearers = notify.map(|to| Hearer { name: to.name.clone(), kind: to.kind }).collect();
-        let commits_max = active.config.source.status_commits_max.and_then(NonZero::new);
+        let source = &active.config.source;
         let (store, mirror) = (server.store.clone(), server.mirror.clone());
-        Ok(Exporter::new(store, mirror, server.exports.clone(), hearers, commits_max).run(stop))
+        Ok(Exporter::new(store, mirror, server.exports.clone(), hearers, source).run(stop))
     }));
 }
 
