@@ -19,7 +19,7 @@ use config::SourceConfig;
 use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
 use lead::{PublishPolicy, PublishWork, StatusScope, status_commit};
 use model::CommitId;
-use plan::Hearer;
+use plan::{Hearer, delivery::status_push};
 use state::{Command, View};
 use tokio_util::sync::CancellationToken;
 
@@ -109,6 +109,9 @@ impl Exporter {
                 if let Err(error) = ended {
                     self.stats.failures.fetch_add(1, Ordering::Relaxed);
                     tracing::warn!(event = "export failed", %error);
+                    if matches!(&error, Error::Git(error) if error.is_rejection()) {
+                        self.record_refusal(Some(&error.to_string())).await;
+                    }
                 }
                 let pushed = self.stats.commits.load(Ordering::Relaxed);
                 if let Some(commits_max) = self.commits_max.filter(|_| pushed >= count_at) {
@@ -117,6 +120,9 @@ impl Exporter {
                 }
                 continue;
             } else {
+                if publisher.is_healthy() {
+                    self.record_refusal(None).await;
+                }
                 wake_at = publisher.wake_at(&view, clock::now());
             }
             tokio::select! {
@@ -125,6 +131,20 @@ impl Exporter {
                 changed = roles.changed() => if changed.is_err() { return },
                 () = clock::wait_until(wake_at) => {}
             }
+        }
+    }
+
+    /// Shows in the main source whether the remote refuses pushes. A write that conflicts with
+    /// another one is repeated after the next push.
+    async fn record_refusal(&self, refusal: Option<&str>) {
+        let recording = async {
+            if let Some(write) = status_push::record(&self.store.view(), refusal, clock::now())? {
+                self.store.propose(vec![write]).await?;
+            }
+            anyhow::Ok(())
+        };
+        if let Err(error) = recording.await {
+            tracing::warn!(event = "source status not written", %error);
         }
     }
 

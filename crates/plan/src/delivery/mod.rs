@@ -24,6 +24,7 @@ pub mod signatures;
 mod source_account;
 pub mod source_order;
 pub mod source_policy;
+pub mod status_push;
 pub mod units;
 pub mod unpushed;
 pub mod vet;
