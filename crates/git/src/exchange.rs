@@ -62,6 +62,8 @@ pub(super) struct Talk {
     /// The reason why a rotating password was not available.
     password_failure: Option<String>,
     attempts: u32,
+    /// Whether a push got as far as sending its commits.
+    pub(super) is_sent: bool,
     /// The output of the remote's hooks.
     pub(super) words: String,
     /// The refs that were refused, with the server's status.
@@ -155,6 +157,7 @@ impl<'a> Exchange<'a> {
                     "the tip moved",
                 ));
             }
+            self.talk.borrow_mut().is_sent = true;
             Ok(())
         });
         let mut options = PushOptions::new();

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
     sync::PoisonError,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use git2::{ErrorCode, Index, IndexEntry, IndexTime, MergeFileInput, Oid, Repository};
@@ -84,6 +84,16 @@ impl Mirror {
     ) -> Result<Delivery> {
         let reference = format!("refs/heads/{}", self.desired_branch()?);
         let (mut is_sent, mut has_moved) = (false, false);
+        let start = Instant::now();
+        match self.push_forward(&reference, base, newest, within, &mut is_sent) {
+            Ok(true) => return Ok(Delivery::Done),
+            Ok(false) => {}
+            Err(error) if is_sent && !error.is_rejection() => {
+                return Ok(Delivery::Unconfirmed(error));
+            }
+            Err(error) => return Err(error),
+        }
+        let within = within.saturating_sub(start.elapsed());
         let pushed = self.publish(&reference, within, |repo, tip| {
             let tip = tip.ok_or_else(|| self.missing_branch())?;
             let (base, newest) = (find_commit(repo, base)?.id(), find_commit(repo, newest)?.id());

@@ -15,7 +15,7 @@ use super::{
     embedded,
     error::{Error, Result, owner_advice, speaks_of_owner},
     exchange::{Deadline, Exchange},
-    mirror::{Mirror, commit_id, keep, target, tracking},
+    mirror::{Mirror, commit_id, find_commit, keep, target, tracking},
     remote::check_reference,
 };
 
@@ -134,6 +134,42 @@ impl Mirror {
         match push_once(&repo, &exchange, reference, (Some(tip), new), Force::No)? {
             Outcome::Done => keep(&repo, &known, new).map(|()| Some(new)),
             Outcome::Moved | Outcome::Refused(_) => Ok(None),
+        }
+    }
+
+    /// Moves a ref of a server forward from `base` to `newest` over one connection, without a
+    /// fetch. Returns false when the outcome depends on the remote's current tip. `is_sent` is set
+    /// when the push may have arrived despite an error.
+    pub(super) fn push_forward(
+        &self,
+        reference: &str,
+        base: &CommitId,
+        newest: &CommitId,
+        within: Duration,
+        is_sent: &mut bool,
+    ) -> Result<bool> {
+        check_reference(reference)?;
+        if self.remote.local_path().is_some() || base == newest {
+            return Ok(false);
+        }
+        let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
+        let repo = self.repository()?;
+        let (Ok(base), Ok(newest)) = (find_commit(&repo, base), find_commit(&repo, newest)) else {
+            return Ok(false);
+        };
+        let (base, newest) = (base.id(), newest.id());
+        if !holds(&repo, newest, base) {
+            return Ok(false);
+        }
+        let exchange = Exchange::new(&self.remote, Deadline::after(within))?;
+        let outcome = push_once(&repo, &exchange, reference, (Some(base), newest), Force::No);
+        *is_sent = exchange.talk().is_sent;
+        match outcome? {
+            Outcome::Done => keep(&repo, &tracking(reference), newest).map(|()| true),
+            Outcome::Moved | Outcome::Refused(_) => {
+                *is_sent = false;
+                Ok(false)
+            }
         }
     }
 

@@ -13,8 +13,10 @@ use tokio_rustls::TlsAcceptor;
 use trust::{ProxySettings, TrustAnchors};
 
 use super::{
-    super::{Auth, Error, Mirror, Remote, STATUS_BRANCH, StatusCommit},
-    WITHIN, World, git, main_branch, message, person,
+    super::{Auth, Delivery, Error, Mirror, Remote, STATUS_BRANCH, StatusCommit},
+    WITHIN, World, git,
+    local_commits::write,
+    main_branch, message, person,
     server::HttpServer,
 };
 
@@ -178,4 +180,41 @@ fn a_status_push_takes_one_connection_unless_the_branch_has_moved() {
     write(&other, "4");
     assert_eq!(["5", "6"].map(|content| write(&mirror, content)), [4, 1]);
     assert_eq!(git(&world.origin(), &["rev-list", "--count", STATUS_BRANCH]), "6");
+}
+
+#[test]
+fn a_write_takes_one_connection_and_never_replaces_the_commit_of_a_person() {
+    let world = World::new();
+    let base = world.commit(&[("a.yaml", "a: 1\n")], "first");
+    let network = Network::start(&world);
+    let mirror = network.mirror(&world, "https://git.test", &network.ca);
+    mirror.fetch(WITHIN).unwrap();
+    network.take_heads();
+    let first = write(&mirror, &base, "a.yaml", "a: 2\n");
+    assert!(matches!(mirror.deliver(&base, &first, WITHIN), Ok(Delivery::Done)));
+    assert_eq!(network.take_heads().len(), 1);
+    assert_eq!(git(&world.origin(), &["rev-parse", "main"]), first.as_str());
+    assert!(matches!(mirror.deliver(&base, &first, WITHIN), Ok(Delivery::Done)), "a repetition");
+
+    let second = write(&mirror, &first, "a.yaml", "a: 3\n");
+    git(&world.origin(), &["update-ref", "refs/heads/main", base.as_str()]);
+    assert!(matches!(mirror.deliver(&first, &second, WITHIN), Ok(Delivery::Moved)));
+    let theirs = world.commit(&[("b.yaml", "b: 1\n")], "theirs");
+    assert!(matches!(mirror.deliver(&first, &second, WITHIN), Ok(Delivery::Moved)));
+    assert_eq!(git(&world.origin(), &["rev-parse", "main"]), theirs.as_str());
+}
+
+/// Must not happen: a write counts as possibly pushed, and so is applied, while the host is down.
+#[test]
+fn a_write_to_a_host_that_is_down_is_an_error() {
+    let world = World::new();
+    let base = world.commit(&[("a.yaml", "a: 1\n")], "first");
+    world.mirror("mirror").fetch(WITHIN).unwrap();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/origin.git", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    let mirror = world.mirror_of("mirror", &url);
+    let commit = write(&mirror, &base, "a.yaml", "a: 2\n");
+    let delivery = mirror.deliver(&base, &commit, WITHIN);
+    assert!(matches!(delivery, Err(Error::Unreachable { .. })), "{delivery:?}");
 }
