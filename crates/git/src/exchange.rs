@@ -356,6 +356,9 @@ impl<'a> Exchange<'a> {
             return Error::Denied { url, reason: owner_advice(path) };
         }
         if denied {
+            if let Auth::Rotating { password, .. } = &self.remote.auth {
+                password.refused();
+            }
             // libgit2's message when a host refuses a password without asking for another one.
             let is_refusal = words.contains("we do not support") && self.talk.borrow().attempts > 0;
             let words =

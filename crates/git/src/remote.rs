@@ -86,6 +86,9 @@ pub enum Auth {
 pub trait PasswordSource: Send + Sync {
     /// The password that is valid now. May block. The error must not contain a secret.
     fn current(&self) -> std::io::Result<String>;
+
+    /// Called when the remote has denied access with the password, so that it is not reused.
+    fn refused(&self) {}
 }
 
 /// The place of a private key for SSH. `Debug` never shows the key.

@@ -123,6 +123,11 @@ impl PasswordSource for Installation {
             |error| io::Error::other(format!("source.githubApp: {}: {error}", self.token_url));
         self.token_at(clock::now()).map_err(failure)
     }
+
+    /// The token may have been revoked, and only a new one has permissions that were added.
+    fn refused(&self) {
+        *self.token.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
 }
 
 #[cfg(test)]
@@ -177,6 +182,9 @@ mod tests {
             assert_eq!(app.token_at(Timestamp(minutes * 60_000)).unwrap(), "ghs_1");
             assert_eq!(host.requests().len(), requests);
         }
+        app.refused();
+        app.token_at(Timestamp(56 * 60_000)).unwrap();
+        assert_eq!(host.requests().len(), 3, "a refused token is not reused");
 
         let request = host.requests().remove(0);
         let jwt = request.lines().find_map(|line| line.strip_prefix("authorization: Bearer "));
