@@ -219,6 +219,10 @@ pub struct SourceConfig {
     pub path: String,
     /// Seconds between two fetches from the remote when no hook reports a push; default 30.
     pub interval_seconds: Option<u64>,
+    /// Seconds that one fetch may take, up to a day; default 120. The first fetch takes the whole
+    /// history, and an unfinished one keeps nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fetch_seconds: Option<u64>,
     /// User for `http(s)://`.
     pub username: Option<String>,
     /// File that holds the password or token for `http(s)://`.

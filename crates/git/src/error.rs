@@ -44,7 +44,10 @@ pub enum Error {
         reason: String,
     },
     /// The remote did not finish in time. Retried with back-off; the mirror did not change.
-    #[error("{url} did not answer within {after:?}; check the network, or allow more time")]
+    #[error(
+        "{url} did not answer within {after:?}; check the network, or raise source.fetchSeconds \
+         if the main repository is large"
+    )]
     Timeout {
         /// The address of the remote.
         url: String,

@@ -9,8 +9,8 @@ use model::CommitId;
 
 use super::{Error, export, open_mirror, remote};
 
-/// Seconds that one exchange with the repository may take.
-const REMOTE_SECONDS_MAX: u64 = 60;
+/// Seconds that one exchange with the repository may take, unless `fetchSeconds` is more.
+const REMOTE_SECONDS: u64 = 60;
 
 /// Seconds that a person waits for the name of the branch that the cluster will follow.
 const BRANCH_SECONDS_MAX: u64 = 20;
@@ -47,8 +47,8 @@ pub async fn begin(
     files: BTreeMap<String, Option<Vec<u8>>>,
 ) -> Result<FirstCommit, Error> {
     let mirror = open_mirror(dir, config, remote(config)?).await?;
+    let within = Duration::from_secs(config.fetch_seconds.unwrap_or(0).max(REMOTE_SECONDS));
     let work = move || {
-        let within = Duration::from_secs(REMOTE_SECONDS_MAX);
         let message = Message {
             subject: "Begin what the cluster runs".to_owned(),
             trailers: vec![("Via".to_owned(), "mainstay bootstrap".to_owned())],
@@ -61,4 +61,26 @@ pub async fn begin(
         Ok::<_, git::Error>(FirstCommit { commit, made })
     };
     Ok(tokio::task::spawn_blocking(work).await??)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_time_of_a_fetch_is_checked_before_it_is_used() {
+        let (dir, host) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let url = format!("http://{}/a.git", host.local_addr().unwrap());
+        for seconds in [0, u64::MAX] {
+            let source = SourceConfig {
+                url: url.clone(),
+                fetch_seconds: Some(seconds),
+                ..Default::default()
+            };
+            let error = begin(dir.path(), &source, BTreeMap::new()).await.unwrap_err();
+            assert_eq!(error.to_string(), "source.fetchSeconds: write a number from 1 to 86400");
+        }
+    }
 }

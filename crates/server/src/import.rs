@@ -38,8 +38,8 @@ use crate::{
     unpushed::RebaseOutcome,
 };
 
-/// Seconds for one fetch from the remote, from connecting to the last byte.
-const FETCH_SECONDS_MAX: u64 = 120;
+/// Seconds for one fetch from the remote, from connecting to the last byte, by default.
+const FETCH_SECONDS: u64 = 120;
 
 /// The number of fetches after which the importer checks whether to pack the mirror: about every
 /// hour without pushes, and before the objects of status commits outgrow one pack.
@@ -81,6 +81,8 @@ pub(super) struct Importer {
     pub(super) keyring: Arc<Keyring>,
     /// Seconds for which the nodes of an earlier cluster are awaited.
     return_seconds: i64,
+    /// The time for one fetch.
+    fetch_time: Duration,
     /// The last commit that was read.
     pub(super) known: Arc<Mutex<Option<RenderedCommit>>>,
     nudge: Arc<Notify>,
@@ -118,6 +120,7 @@ impl Importer {
             vouched: None,
             keyring,
             return_seconds,
+            fetch_time: Duration::from_secs(FETCH_SECONDS),
             known,
             nudge,
             turn,
@@ -153,6 +156,11 @@ impl Importer {
         Self { return_seconds, ..self }
     }
 
+    /// Sets the seconds for one fetch, if they are configured.
+    pub(super) fn fetching_within(self, seconds: Option<u64>) -> Self {
+        Self { fetch_time: seconds.map_or(self.fetch_time, Duration::from_secs), ..self }
+    }
+
     /// The handle that wakes the importer at once, for a hook or a person.
     pub(super) fn nudge(&self) -> Arc<Notify> {
         self.nudge.clone()
@@ -181,12 +189,12 @@ impl Importer {
         if heads.is_empty() {
             return;
         }
-        let mirror = self.mirror.clone();
+        let (mirror, within) = (self.mirror.clone(), self.fetch_time);
         let bases = bases_of(&mirror, &view, &self.name);
         let fetch = move || {
             let has_all = |reader: git::Reader| heads.iter().all(|id| reader.commit(id).is_ok());
             if !mirror.reader().is_ok_and(has_all) {
-                mirror.fetch(Duration::from_secs(FETCH_SECONDS_MAX))?;
+                mirror.fetch(within)?;
             }
             names.iter().try_for_each(|name| load_unpushed(&mirror, &view, name))?;
             bases.keep_up()
@@ -275,7 +283,7 @@ impl Importer {
         if base() == before {
             return self.take(fetched).await;
         }
-        self.look_within(Duration::from_secs(FETCH_SECONDS_MAX)).await
+        self.look_within(self.fetch_time).await
     }
 
     /// Fetches, and imports the newest commit, unless it is already the head or was refused. The
@@ -307,7 +315,7 @@ impl Importer {
 
     /// Fetches from the remote.
     pub(super) async fn fetch(&self) -> Result<git::Fetched, Error> {
-        self.fetch_within(Duration::from_secs(FETCH_SECONDS_MAX)).await
+        self.fetch_within(self.fetch_time).await
     }
 
     async fn fetch_within(&self, within: Duration) -> Result<git::Fetched, Error> {

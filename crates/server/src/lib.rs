@@ -243,7 +243,7 @@ impl Server {
             signers(&config.source)?,
         );
         let importer = importer.opening(opener.keyring()).awaiting(timing.node_return_seconds);
-        let importer = Arc::new(importer);
+        let importer = Arc::new(importer.fetching_within(config.source.fetch_seconds));
         let agents = dispatch::Dispatch::new(
             store.clone(),
             (reports.clone(), timing.node_return_seconds),
@@ -555,6 +555,11 @@ fn deadlines(config: &SourceConfig) -> Result<(), Error> {
 
 /// Refuses limits with which the repository could not be used.
 fn limits(config: &SourceConfig) -> Result<(), Error> {
+    const FETCH_SECONDS_MAX: u64 = 86_400;
+    if config.fetch_seconds.is_some_and(|seconds| !(1..=FETCH_SECONDS_MAX).contains(&seconds)) {
+        let why = format!("write a number from 1 to {FETCH_SECONDS_MAX}");
+        return Err(Error::Config(format!("source.fetchSeconds: {why}")));
+    }
     if config.status_pushes_per_minute == Some(1) {
         let why = "a commit's result takes two pushes: write 2 or more, or 0 for no limit";
         return Err(Error::Config(format!("source.statusPushesPerMinute: {why}")));
