@@ -4,16 +4,19 @@ use std::{collections::BTreeMap, fmt, io, net::IpAddr, sync::Arc};
 
 use node::ingress::{Certificate, Routes, TlsSecret, host_of};
 use rustls::{
-    ServerConfig,
+    CertificateError, InconsistentKeys, ServerConfig,
     crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     server::{Acceptor, ClientHello, NoClientAuth, ResolvesServerCert, danger::ClientCertVerifier},
-    sign::CertifiedKey,
+    sign::{CertifiedKey, SigningKey},
 };
 use tokio::{net::TcpStream, sync::watch};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
-use crate::client_certificate::{AnyClient, ClientCertificate};
+use crate::{
+    client_certificate::{AnyClient, ClientCertificate},
+    p521::P521Key,
+};
 
 /// Days for which the proxy's own certificate is valid; each start creates a new one.
 const DEFAULT_DAYS: i64 = 365;
@@ -65,8 +68,18 @@ fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls::Error> {
     let broken = |error: rustls::pki_types::pem::Error| rustls::Error::General(error.to_string());
     let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>();
     let key = PrivateKeyDer::from_pem_slice(key).map_err(broken)?;
-    let key = CertifiedKey::from_der(chain.map_err(broken)?, key, &default_provider())?;
-    Ok(Arc::new(key))
+    let key: Arc<dyn SigningKey> = match P521Key::read(&key) {
+        Some(key) => Arc::new(key),
+        None => default_provider().key_provider.load_private_key(key)?,
+    };
+    let certified = CertifiedKey::new(chain.map_err(broken)?, key);
+    // The comparison of rustls refuses X.509 version 1.
+    let (_, leaf) = x509_parser::parse_x509_certificate(certified.end_entity_cert()?)
+        .map_err(|_| CertificateError::BadEncoding)?;
+    if certified.key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
+        return Err(InconsistentKeys::KeyMismatch.into());
+    }
+    Ok(Arc::new(certified))
 }
 
 /// Gives each client the certificate of the host that the client names, or else the proxy's own

@@ -8,7 +8,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `listener` | accepts connections, with and without TLS |
-//! | `certificates` | chooses the certificate for each client |
+//! | `certificates`, `p521` | choose the certificate for each client, and sign with its key |
 //! | `proxy_protocol` | reads which client a load balancer names |
 //! | `client_certificate`, `passwords`, `external_auth` | check who a client is |
 //! | `resolver` | looks up servers outside the cluster |
@@ -30,6 +30,7 @@ mod forward;
 mod headers;
 mod listener;
 mod options;
+mod p521;
 mod passwords;
 mod pod_tls;
 mod pool;

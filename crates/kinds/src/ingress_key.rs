@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 
 use x509_parser::{
-    oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_SIG_ED25519},
+    oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521, OID_SIG_ED25519},
     public_key::PublicKey,
     x509::SubjectPublicKeyInfo,
 };
@@ -44,7 +44,7 @@ fn fingerprint(public: &SubjectPublicKeyInfo<'_>) -> Option<Vec<u8>> {
         }
         PublicKey::EC(point) => {
             let curve = public.algorithm.parameters.as_ref()?.as_oid().ok()?;
-            let is_supported = curve == OID_EC_P256 || curve == OID_NIST_EC_P384;
+            let is_supported = [OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521].contains(&curve);
             (is_supported && !point.data().is_empty()).then(|| point.data().to_vec())
         }
         _ => None,

@@ -76,7 +76,8 @@ impl TlsFault {
             Self::NoKey => "has no private key in tls.key that can be read",
             Self::WrongKey => "has a key in tls.key that does not match the certificate in tls.crt",
             Self::UnsupportedKey => {
-                "has a key that is not RSA of 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"
+                "has a key that is not RSA of 2048 to 4096 bits, ECDSA P-256, P-384 or P-521, or \
+                 Ed25519"
             }
             Self::Expired => "has a certificate in tls.crt that has expired",
         };
