@@ -94,6 +94,7 @@ struct Failure(StatusCode, &'static str);
 
 const NO_HOST: Failure = Failure(StatusCode::BAD_REQUEST, "the request names no host");
 const BAD_PATH: Failure = Failure(StatusCode::BAD_REQUEST, "the path cannot be read");
+const ALIVE: Failure = Failure(StatusCode::OK, "");
 const NO_TUNNELS: Failure =
     Failure(StatusCode::METHOD_NOT_ALLOWED, "this is not a proxy for other places");
 const TOO_LARGE: Failure =
@@ -209,14 +210,17 @@ impl Forwarder {
         if request.method() == Method::CONNECT {
             return Err(NO_TUNNELS);
         }
-        let host = host(request).ok_or(NO_HOST)?;
+        // Load balancers probe with HTTP/1.0, which needs no host.
+        let raw_path = request.uri().path();
+        let host = host(request).ok_or(if raw_path == "/healthz" { ALIVE } else { NO_HOST })?;
+        let path = normal_path(raw_path).ok_or(BAD_PATH)?;
         let headers = request.headers();
         let authority = host.to_str().unwrap_or_default();
         let is_behind = caller.is_relayed || self.options.trusts(caller.client.address);
         let decision = table.routes.decide(&ingress::Request {
             host: &host_of(authority),
             authority,
-            path: &normal_path(request.uri().path()).ok_or(BAD_PATH)?,
+            path: &path,
             target: request.uri().path_and_query().map_or("/", |target| target.as_str()),
             method: request.method().as_str(),
             client: client.address,
@@ -231,6 +235,9 @@ impl Forwarder {
             is_password_checked,
             random: rand::random(),
         });
+        if path.contains(char::REPLACEMENT_CHARACTER) && loses_bytes(raw_path, &decision) {
+            return Err(BAD_PATH);
+        }
         Ok((host, decision))
     }
 
@@ -431,6 +438,17 @@ fn host(request: &Request<Incoming>) -> Option<HeaderValue> {
         Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
         None => request.headers().get(HOST).cloned(),
     }
+}
+
+/// Whether a rewrite or a redirect has U+FFFD in place of the bytes of a path that are not UTF-8.
+fn loses_bytes(path: &str, decision: &Decision) -> bool {
+    let has_mark = |text: &str| text.to_ascii_uppercase().contains("%EF%BF%BD");
+    let is_marked = match decision {
+        Decision::Forward(forward) => forward.target.as_deref().is_some_and(has_mark),
+        Decision::Answer(answer) => answer.headers.iter().any(|(_, value)| has_mark(value)),
+        Decision::Proof(_) | Decision::Check(_) => false,
+    };
+    is_marked && !has_mark(path)
 }
 
 /// Adds headers to an answer. Cookies and `Vary` are added to those of the pod; other headers

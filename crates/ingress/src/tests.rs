@@ -8,4 +8,5 @@ mod nginx;
 mod protocols;
 mod reload;
 mod tls;
+mod unusual;
 mod world;

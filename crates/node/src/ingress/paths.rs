@@ -114,8 +114,7 @@ impl fmt::Display for PathRule {
 
 /// Normalizes a path for the rules: decodes it, and removes empty elements, `.` and `..`, as
 /// servers behind the proxy may do too. Otherwise the proxy and a server could read
-/// `/open/%2e%2e/admin` as different paths. `None` if the path leads out of the root or is not
-/// text.
+/// `/open/%2e%2e/admin` as different paths. `None` if the path leads out of the root or has a NUL.
 pub fn normal_path(path: &str) -> Option<Cow<'_, str>> {
     if !path.contains('%') && !path.contains("//") && !path.contains("/.") {
         return Some(Cow::Borrowed(path));
@@ -134,7 +133,8 @@ pub fn normal_path(path: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(format!("/{}{end}", elements.join("/"))))
 }
 
-/// Decodes `%XX`; `None` if the result is not text. A `%` without two digits stays.
+/// Decodes `%XX`; `None` for a NUL. Bytes that are not UTF-8 become U+FFFD, and a `%` without two
+/// digits stays.
 pub(super) fn decoded(path: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(path.len());
     let mut rest = path.as_bytes();
@@ -152,5 +152,5 @@ pub(super) fn decoded(path: &str) -> Option<String> {
             }
         }
     }
-    String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'))
+    (!bytes.contains(&0)).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -278,7 +278,8 @@ fn hosts_and_paths_are_read_as_servers_read_them() {
         ("/.well-known/x", Some("/.well-known/x")),
         ("/caf%C3%A9", Some("/café")),
         ("/../etc", None),
-        ("/%ff", None),
+        ("/%ff", Some("/\u{fffd}")),
+        ("/%e9/../admin", Some("/admin")),
         ("/%00", None),
     ] {
         assert_eq!(normal_path(path).as_deref(), normal, "{path}");
