@@ -95,12 +95,17 @@ pub(super) fn init(verb: &Init) -> Result<(), Error> {
         let text = "which repository should the cluster follow?";
         return Err(Error::yours(text).hint("--source https://git.example.com/team/cluster.git"));
     }
-    check_source(&config.source).map_err(|e| {
-        let hint = "give a file://, http(s):// or ssh:// address and a plain branch name";
-        Error::yours(format!("{:#}", anyhow::Error::from(e))).hint(hint)
-    })?;
+    check_source(&config.source).map_err(source_error)?;
     name_branch(&mut config.source)?;
     begin(&dir, &config, verb.server.detach)
+}
+
+/// A mistake in the source; only one in its address or branch gets the hint about these.
+fn source_error(error: crate::server::Error) -> Error {
+    let is_address = matches!(error, crate::server::Error::Git(_));
+    let error = Error::yours(format!("{:#}", anyhow::Error::from(error)));
+    let hint = "give a file://, http(s):// or ssh:// address and a plain branch name";
+    if is_address { error.hint(hint) } else { error }
 }
 
 /// Sets the branch, when the configuration names none, to the default branch of the repository.
@@ -180,4 +185,19 @@ fn write_join_parts(dir: &Path, parts: &JoinParts) -> Result<(), Error> {
     let text = serde_json::to_vec_pretty(parts).map_err(|e| Error::ours(e.to_string()))?;
     let path = dir.join("join.json");
     write_private(&path, &text).map_err(|e| Error::ours(format!("{}: {e}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wrong_address_gets_the_hint_about_addresses() {
+        let has_hint = |text: &str| {
+            let source: SourceConfig = crate::config::read_yaml(text.as_bytes()).unwrap();
+            source_error(check_source(&source).unwrap_err()).hint.is_some()
+        };
+        assert!(has_hint("url: ftp://git.test/a"));
+        assert!(!has_hint("{url: /srv/a.git, fetchSeconds: 0}"));
+    }
 }

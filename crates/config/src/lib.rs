@@ -3,6 +3,7 @@
 
 mod cluster_settings;
 mod jwt;
+mod yaml;
 
 use std::{
     net::{IpAddr, Ipv6Addr, SocketAddr},
@@ -11,10 +12,10 @@ use std::{
 };
 
 use kinds::{GitReference, NoticeKind, OnFailure, PathDeadline, VerifySpec};
-use model::{Cidr, explain, text};
+use model::Cidr;
 use plan::{Pool, Timing};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use state::{ClusterConfig, Ipv6Ranges};
 
 pub use cluster_settings::{ClusterSettings, Section, SettingsRecord};
@@ -22,16 +23,7 @@ pub use jwt::{
     ClaimMapping, ClaimMappings, ClaimRule, ExtraMapping, JwtAuthenticator, JwtIssuer, JwtRules,
     JwtUser, UserRule,
 };
-
-/// Reads a configuration file in UTF-8 or UTF-16; an unknown field is an error with its line. A
-/// file that holds only comments names no field.
-pub fn read_yaml<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    let text = text::decode(bytes).map_err(|e| e.to_string())?;
-    let is_content =
-        |line: &str| !matches!(line.trim(), "" | "---") && !line.trim().starts_with('#');
-    let text = if text.lines().any(is_content) { &*text } else { "{}" };
-    serde_yaml::from_str(text).map_err(|e| explain(&e.to_string()))
-}
+pub use yaml::read_yaml;
 
 /// The default port of the API: Kubernetes' port.
 pub const API_PORT: u16 = 6443;

@@ -15,13 +15,21 @@ pub fn explain(message: &str) -> String {
     let begins = ["invalid type: ", "invalid value: ", "invalid length ", "unknown ", "missing "];
     let at = begins.iter().filter_map(|begin| words.find(begin)).min().unwrap_or(0);
     let (field, words) = words.split_at(at);
-    let text = reworded(words).unwrap_or_else(|| {
+    let text = reworded(words).or_else(|| address(words)).unwrap_or_else(|| {
         format!("it cannot be read ({words}): look at the indentation, quotes and colons there")
     });
     match line {
         "" => format!("{field}{text}"),
         line => format!("line {line}: {field}{text}"),
     }
+}
+
+/// Rewords the standard library's messages about addresses, which follow the name of a field.
+fn address(words: &str) -> Option<String> {
+    let reword =
+        |end: &str, form: &str| Some(format!("{}expected {form}", words.strip_suffix(end)?));
+    reword("invalid socket address syntax", "an IP address and a port, such as 10.0.0.1:6443")
+        .or_else(|| reword("invalid IP address syntax", "an IP address, such as 10.0.0.1"))
 }
 
 /// Rewords one of serde's own sentences, which have no position; `None` for other texts.
@@ -45,10 +53,33 @@ pub fn reworded(words: &str) -> Option<String> {
     let wrong = words.strip_prefix("invalid type: ").or(words.strip_prefix("invalid value: "))?;
     let (found, wanted) = wrong.rsplit_once(", expected ")?;
     let is_plain = ["integer", "boolean", "floating point"].iter().any(|s| found.starts_with(s));
-    Some(match is_plain && wanted.ends_with("string") {
-        true => format!("expected a string, found {found}: put it in quotes"),
-        false => format!("expected {wanted}, found {found}"),
-    })
+    if is_plain && wanted.ends_with("string") {
+        return Some(format!("expected a string, found {found}: put it in quotes"));
+    }
+    let wanted = plain_type(wanted);
+    let quoted = found.strip_prefix("string \"").and_then(|rest| rest.strip_suffix('"'));
+    let fits_unquoted = quoted.is_some_and(|text| match wanted {
+        "true or false" => text.parse::<bool>().is_ok(),
+        wanted => wanted.contains("number") && text.parse::<i64>().is_ok(),
+    });
+    let remedy = if fits_unquoted { ": remove the quotes" } else { "" };
+    Some(format!("expected {wanted}, found {found}{remedy}"))
+}
+
+/// A type of Rust in the words of YAML.
+fn plain_type(wanted: &str) -> &str {
+    match wanted {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" => "a whole number from 0 to 4294967295",
+        "u64" | "usize" => "a whole number that is not negative",
+        "i32" => "a whole number from -2147483648 to 2147483647",
+        "i64" => "a whole number",
+        "f32" | "f64" => "a number",
+        "a boolean" => "true or false",
+        _ if wanted.starts_with("struct ") => "fields in the form `name: value`",
+        _ => wanted,
+    }
 }
 
 #[cfg(test)]
@@ -74,6 +105,10 @@ mod tests {
             (
                 "names: invalid type: string \"a\", expected a sequence at line 1 column 8",
                 "line 1: names: expected a sequence, found string \"a\"",
+            ),
+            (
+                "count: invalid type: string \"0\", expected i64",
+                "count: expected a whole number, found string \"0\": remove the quotes",
             ),
             (
                 "did not find expected ',' or '}' at line 2 column 1, while parsing",

@@ -104,6 +104,22 @@ fn damaged(before: &str) -> TextError {
     TextError { line: u32::try_from(breaks + 1).unwrap_or(u32::MAX), message: message.to_owned() }
 }
 
+/// Characters that look like a space but are not spaces in YAML; text from web pages and chats
+/// contains them.
+const ODD_SPACES: [char; 6] =
+    ['\u{a0}', '\u{2007}', '\u{200b}', '\u{202f}', '\u{3000}', '\u{feff}'];
+
+/// The message for a line that has a character that only looks like a space.
+pub fn odd_space(line: &str) -> Option<String> {
+    let (at, found) = line.chars().enumerate().find(|(_, c)| ODD_SPACES.contains(c))?;
+    Some(format!(
+        "character {} of this line looks like a space and is another one (U+{:04X}, a no-break \
+         space or the like, as web pages have them): type a space there",
+        at + 1,
+        u32::from(found)
+    ))
+}
+
 /// A number with its noun, for people: `1 problem`, `2 problems`.
 pub fn count_of(number: impl fmt::Display, thing: &str) -> String {
     let number = number.to_string();

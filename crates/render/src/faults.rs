@@ -1,13 +1,9 @@
 //! Turns messages of the YAML parser into messages for the author of the file.
 
+use model::text::odd_space;
 use serde_saphyr::Error;
 
 use super::IGNORE_FILE;
-
-/// Characters that look like a space but are not spaces in YAML; text from web pages and chats
-/// contains them.
-const ODD_SPACES: [char; 6] =
-    ['\u{a0}', '\u{2007}', '\u{200b}', '\u{202f}', '\u{3000}', '\u{feff}'];
 
 /// Messages of the parser, each with its meaning and a way to fix the file.
 const MEANINGS: [(&str, &str); 10] = [
@@ -75,16 +71,6 @@ pub(super) fn fault(text: &str, error: &Error) -> Fault {
         return Fault { line: number, message };
     }
     Fault { line: number, message: meaning(error) }
-}
-
-fn odd_space(line: &str) -> Option<String> {
-    let (at, found) = line.chars().enumerate().find(|(_, c)| ODD_SPACES.contains(c))?;
-    Some(format!(
-        "character {} of this line looks like a space and is another one (U+{:04X}, a no-break \
-         space or the like, as web pages have them): type a space there",
-        at + 1,
-        u32::from(found)
-    ))
 }
 
 fn meaning(error: &Error) -> String {

@@ -1,0 +1,64 @@
+//! Reads a configuration file, and explains its mistakes by line and field.
+
+use model::{explain, text};
+use serde::de::DeserializeOwned;
+
+/// Reads a configuration file in UTF-8 or UTF-16; an unknown field is an error with its line. A
+/// file that holds only comments names no field.
+pub fn read_yaml<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let text = text::decode(bytes).map_err(|e| at_line(e.line as usize, &e.to_string()))?;
+    let text = if text.lines().any(is_content) { &*text } else { "{}" };
+    serde_yaml::from_str(text).map_err(|error| mistake(text, &error))
+}
+
+fn is_content(line: &str) -> bool {
+    !matches!(line.trim(), "" | "---") && !line.trim().starts_with('#')
+}
+
+fn mistake(text: &str, error: &serde_yaml::Error) -> String {
+    let number = error.location().map_or(0, |at| at.line());
+    let line = |number: usize| text.lines().nth(number.checked_sub(1)?).filter(|l| is_content(l));
+    // The parser may report a mistake only on the next line.
+    for number in [number, number.saturating_sub(1)] {
+        if let Some(message) = line(number).and_then(text::odd_space) {
+            return at_line(number, &message);
+        }
+    }
+    if line(number).is_some_and(|line| line.trim_start_matches(' ').starts_with('\t')) {
+        return at_line(number, "a tab indents this line: YAML takes spaces only");
+    }
+    // The parser leaves out the position of the first character.
+    let message = explain(&error.to_string());
+    if message.starts_with("line ") { message } else { at_line(number, &message) }
+}
+
+/// A message with its line, which is 0 when it is not known.
+fn at_line(number: usize, message: &str) -> String {
+    if number == 0 { message.to_owned() } else { format!("line {number}: {message}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{AgentConfig, ServerConfig};
+
+    #[test]
+    fn a_mistake_has_its_line_and_field_in_plain_words() {
+        let agent = |text: &str| read_yaml::<AgentConfig>(text.as_bytes()).unwrap_err();
+        let server = |bytes: &[u8]| read_yaml::<ServerConfig>(bytes).unwrap_err();
+        let all = [
+            agent("node:\u{a0}worker-1\naddress: 10.0.0.1\n"),
+            agent("bridge: a\nnode:\u{a0}worker-1\naddress: 10.0.0.1\n"),
+            agent("node=worker-1\n"),
+            agent("ingress:\n\tenabled: true\n"),
+            agent("ingress:\n  enabled: \"true\"\n"),
+            server(b"source:\n  intervalSeconds: \"20\"\n"),
+            server(b"source:\n  intervalSeconds: 20s\n"),
+            server(b"network:\n  nodePrefix: 300\n"),
+            server(b"source: https://git.test/a\n"),
+            server(b"names: []\nlisten: 6443\n"),
+            server(b"names: []\n# caf\xe9\n"),
+        ];
+        expect_test::expect![[r#""#]].assert_eq(&all.join("\n"));
+    }
+}
