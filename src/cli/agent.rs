@@ -15,6 +15,7 @@ use super::{
     Error, address, agent_metrics, agent_pages,
     background::{self, PidFile},
     dev::Endpoints,
+    docker_wait,
     joining::JoinClient,
     machine, output,
     progress::Progress,
@@ -143,6 +144,11 @@ pub(super) fn run(verb: &Verb) -> Result<(), Error> {
         None => {}
     }
     if verb.detach {
+        // The agent itself reports a configuration that cannot be read.
+        if let Ok(config) = read_config(&dir.join(CONFIG)) {
+            let _progress = Progress::begin("waiting for Docker");
+            docker_wait::wait(&docker_socket(&config), docker_wait::PATIENCE)?;
+        }
         let args: Vec<OsString> = vec!["agent".into(), "--dir".into(), dir.clone().into()];
         return background::detach(&dir, "agent.log", &args);
     }

@@ -21,6 +21,7 @@ mod client;
 mod cluster;
 mod dev;
 mod diff;
+mod docker_wait;
 mod error;
 mod events;
 mod freeze;
