@@ -1,9 +1,9 @@
 //! Notices of a commit: statuses at Git hosts, and webhooks. Turns values into the parts of a
 //! request; the sender adds the credentials.
 
-use kinds::{CommitState, NoticeKind};
+use kinds::{CommitState, GitSource, NoticeKind};
 use serde_json::{Value, json};
-use state::{Notice, View};
+use state::{MAIN_SOURCE, Notice, View};
 
 use super::history::state_word;
 
@@ -39,6 +39,20 @@ pub fn notice(view: &View, kind: NoticeKind, context: &str, notice: &Notice) -> 
         NoticeKind::Gitlab => {
             let state = gitlab(notice.state);
             (status, json!({ "state": state, "name": context, "description": description }))
+        }
+        NoticeKind::Bitbucket => {
+            let body = json!({
+                "state": bitbucket(notice.state), "key": context, "name": context,
+                "description": description, "url": bitbucket_page(view, notice),
+            });
+            (format!("/commit/{}/statuses/build", notice.commit.id), body)
+        }
+        NoticeKind::AzureDevops => {
+            let body = json!({
+                "state": azure_devops(notice.state), "context": { "name": context },
+                "description": description,
+            });
+            (format!("/commits/{}/statuses?api-version=6.0", notice.commit.id), body)
         }
         NoticeKind::Webhook => (String::new(), event(view, notice)),
         NoticeKind::Slack => (String::new(), json!({ "text": line(view, notice) })),
@@ -76,6 +90,32 @@ fn gitlab(state: CommitState) -> &'static str {
         CommitState::Healthy => "success",
         CommitState::Degraded | CommitState::Refused => "failed",
         CommitState::Superseded => "canceled",
+    }
+}
+
+fn bitbucket(state: CommitState) -> &'static str {
+    match state {
+        CommitState::Admitted | CommitState::Progressing | CommitState::Held => "INPROGRESS",
+        CommitState::Healthy => "SUCCESSFUL",
+        CommitState::Degraded | CommitState::Refused => "FAILED",
+        CommitState::Superseded => "STOPPED",
+    }
+}
+
+/// The link that Bitbucket requires in a status: the commit's page.
+fn bitbucket_page(view: &View, notice: &Notice) -> String {
+    let url = view.get::<GitSource>("", MAIN_SOURCE).map_or("", |source| &source.spec.url);
+    let path = url.splitn(4, '/').nth(3).unwrap_or_default().trim_end_matches('/');
+    format!("https://bitbucket.org/{}/commits/{}", path.trim_end_matches(".git"), notice.commit.id)
+}
+
+fn azure_devops(state: CommitState) -> &'static str {
+    match state {
+        CommitState::Admitted | CommitState::Progressing | CommitState::Held => "pending",
+        CommitState::Healthy => "succeeded",
+        CommitState::Degraded => "failed",
+        CommitState::Refused => "error",
+        CommitState::Superseded => "notApplicable",
     }
 }
 
@@ -187,6 +227,21 @@ mod tests {
              {"text":"*Degraded* 9f8e7d6 “web: change 9” by Ada: pod &lt;web-1&gt; &amp; co"}
         "#]]
         .assert_eq(&text);
+    }
+
+    #[test]
+    fn bitbucket_and_azure_devops_get_their_own_formats() {
+        let mut cluster = fixture::Cluster::web();
+        cluster.source(fixture::FIRST, true);
+        let notice = notice_of(CommitState::Healthy, "");
+        let requests = [NoticeKind::Bitbucket, NoticeKind::AzureDevops].map(|kind| {
+            let request = super::notice(cluster.state.view(), kind, "prod", &notice);
+            format!("{} {}", request.path, request.body).replace(notice.commit.id.as_str(), "ID")
+        });
+        expect![[r#"
+            /commit/ID/statuses/build {"description":"Healthy","key":"prod","name":"prod","state":"SUCCESSFUL","url":"https://bitbucket.org/shop/commits/ID"}
+            /commits/ID/statuses?api-version=6.0 {"context":{"name":"prod"},"description":"Healthy","state":"succeeded"}"#]]
+        .assert_eq(&requests.join("\n"));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use std::{
 };
 
 use axum::body::Bytes;
+use base64::{Engine, prelude::BASE64_STANDARD};
 use config::NotifyConfig;
 use hyper::{Request, StatusCode, Uri, header};
 use kinds::NoticeKind;
@@ -30,6 +31,9 @@ use super::{Error as StartError, Store, clock};
 /// The longest times for one delivery, and the most bytes of a refusal that are read and reported.
 const LIMITS: AskLimits =
     AskLimits { connect: Duration::from_secs(10), answer: Duration::from_secs(30), bytes: 4096 };
+
+/// Most characters of the key of a build status at Bitbucket.
+const BITBUCKET_KEY_CHARS_MAX: usize = 40;
 
 /// The counts of deliveries, for metrics.
 #[derive(Debug, Default)]
@@ -94,6 +98,12 @@ impl Receiver {
             Some("http") if is_here || config.token_file.is_none() => {}
             Some("http") => return Err(wrong("url: a token goes by https:// only".into())),
             _ => return Err(wrong("url: only https:// and http:// are spoken".into())),
+        }
+        let context_chars = config.context.as_ref().map_or(0, |context| context.chars().count());
+        if config.kind == NoticeKind::Bitbucket && context_chars > BITBUCKET_KEY_CHARS_MAX {
+            let why =
+                format!("context: Bitbucket takes {BITBUCKET_KEY_CHARS_MAX} characters at most");
+            return Err(wrong(why));
         }
         let receiver = Self {
             name: config.name.clone(),
@@ -193,6 +203,10 @@ impl Receiver {
         let message = format!("it answered {status}: {}", self.redacted(&text, &credentials));
         let is_gitlab = self.kind == NoticeKind::Gitlab;
         match status {
+            // Azure DevOps answers a wrong token with its page for signing in.
+            StatusCode::NON_AUTHORITATIVE_INFORMATION if self.kind == NoticeKind::AzureDevops => {
+                Err(Failure::Later(format!("it answered {status}: check the token")))
+            }
             status if status.is_success() => Ok(()),
             // Another update of the commit's status holds GitLab's lock.
             StatusCode::CONFLICT if is_gitlab => Err(Failure::Later(message)),
@@ -250,6 +264,10 @@ impl Receiver {
             let (name, value) = match self.kind {
                 NoticeKind::Gitlab => ("private-token", token.to_owned()),
                 NoticeKind::Gitea => ("authorization", format!("token {token}")),
+                NoticeKind::AzureDevops => (
+                    "authorization",
+                    format!("Basic {}", BASE64_STANDARD.encode(format!(":{token}"))),
+                ),
                 _ => ("authorization", format!("Bearer {token}")),
             };
             let mut value = header::HeaderValue::try_from(value)?;
@@ -360,5 +378,19 @@ mod tests {
         let requests = host.requests();
         assert_eq!(requests.len(), 2);
         assert!(requests[1].starts_with("POST /project/statuses/1 HTTP/1.1\r\n"), "{requests:?}");
+    }
+
+    #[tokio::test]
+    async fn the_sign_in_page_of_azure_devops_is_not_a_delivery() {
+        let host = MockHost::https(|request| {
+            let is_valid = request.contains("authorization: Basic Om5ldw==\r\n");
+            response(if is_valid { "201 Created" } else { "203 Sign In" }, "", "")
+        })
+        .await;
+        let dir = tempfile::tempdir().unwrap();
+        let receiver = receiver("azureDevops", &host, dir.path());
+        assert!(matches!(deliver(&receiver).await, Err(Failure::Later(_))));
+        fs::write(dir.path().join("token"), "new").unwrap();
+        deliver(&receiver).await.unwrap();
     }
 }

@@ -101,6 +101,12 @@ pub enum NoticeKind {
     /// Commit statuses of Gitea and Forgejo; `url` is the repository in its API
     /// (`https://gitea.example.org/api/v1/repos/<owner>/<name>`).
     Gitea,
+    /// Build statuses of Bitbucket Cloud; `url` is the repository in its API
+    /// (`https://api.bitbucket.org/2.0/repositories/<workspace>/<name>`).
+    Bitbucket,
+    /// Commit statuses of Azure DevOps; `url` is the repository in its API
+    /// (`https://dev.azure.com/<organization>/<project>/_apis/git/repositories/<name>`).
+    AzureDevops,
     /// A webhook at `url`, which gets JSON in mainstay's own format.
     Webhook,
     /// A chat (Slack, Mattermost and similar), which gets one line of text at `url`.
