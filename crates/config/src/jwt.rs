@@ -154,6 +154,16 @@ pub struct JwtUser {
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
+/// Where the groups of a user are, when the token only refers to them (OpenID Connect Core, 5.6.2).
+pub struct DistributedClaim<'a> {
+    /// The name of the claim.
+    pub name: &'a str,
+    /// The URL that answers with a signed token that has the claim.
+    pub endpoint: &'a str,
+    /// The bearer token for that URL.
+    pub access_token: Option<&'a str>,
+}
+
 /// The rules of one identity provider, read once.
 #[derive(Debug)]
 pub struct JwtRules {
@@ -270,13 +280,39 @@ impl JwtRules {
         self.allows(&user, left).map(|()| user)
     }
 
+    /// The place of the groups, if a valid token names one in `_claim_names` in place of the claim.
+    /// As in Kubernetes, a source without an endpoint is ignored.
+    pub fn distributed_groups<'a>(
+        &'a self,
+        claims: &'a Json,
+        now: Timestamp,
+    ) -> Result<Option<DistributedClaim<'a>>, String> {
+        let Some(Source::Claim { claim: name, .. }) = &self.groups else { return Ok(None) };
+        let source = claims["_claim_names"][name].as_str().filter(|_| claims.get(name).is_none());
+        let Some(source) = source else { return Ok(None) };
+        self.is_for_us(claims, now)?;
+        let place = claims["_claim_sources"].get(source);
+        let place = place.ok_or_else(|| format!("its `_claim_sources` lacks {source:?}"))?;
+        let access_token = place["access_token"].as_str();
+        Ok(place["endpoint"].as_str().map(|endpoint| DistributedClaim {
+            name,
+            endpoint,
+            access_token,
+        }))
+    }
+
     /// Whether a token is made by this issuer, for this cluster, and valid now.
     fn is_for_us(&self, claims: &Json, now: Timestamp) -> Result<(), String> {
-        let now = now.0.div_euclid(1000);
-        let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64);
         if claims["iss"].as_str() != Some(&self.issuer) {
             return Err(format!("it is not made by {}", self.issuer));
         }
+        self.is_valid(claims, now)
+    }
+
+    /// Whether a token of any issuer is for this cluster, and valid now.
+    pub fn is_valid(&self, claims: &Json, now: Timestamp) -> Result<(), String> {
+        let now = now.0.div_euclid(1000);
+        let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64);
         let audiences = texts_of(&claims["aud"])?;
         if !audiences.iter().any(|one| self.audiences.contains(one)) {
             return Err(format!("it is made for {audiences:?}, which `audiences` does not have"));

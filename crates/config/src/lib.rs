@@ -20,8 +20,8 @@ use state::{ClusterConfig, Ipv6Ranges};
 
 pub use cluster_settings::{ClusterSettings, Section, SettingsRecord};
 pub use jwt::{
-    ClaimMapping, ClaimMappings, ClaimRule, ExtraMapping, JwtAuthenticator, JwtIssuer, JwtRules,
-    JwtUser, UserRule,
+    ClaimMapping, ClaimMappings, ClaimRule, DistributedClaim, ExtraMapping, JwtAuthenticator,
+    JwtIssuer, JwtRules, JwtUser, UserRule,
 };
 pub use yaml::read_yaml;
 

@@ -2,6 +2,7 @@
 //! keys, and verifies signatures. Whom a token names is decided by [`config::JwtRules`].
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -10,12 +11,15 @@ use std::{
 };
 
 use api::User;
-use config::{AuthenticationConfig, JwtAuthenticator, JwtRules, JwtUser};
-use hyper::{StatusCode, Uri, header};
+use config::{AuthenticationConfig, DistributedClaim, JwtAuthenticator, JwtRules, JwtUser};
+use hyper::{Request, StatusCode, Uri, body::Bytes, header};
 use report::Sample;
 use rustls::ClientConfig;
 use serde::Deserialize;
-use trust::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken, TrustAnchors};
+use serde_json::Value;
+use trust::{
+    ALGORITHMS, AskLimits, ExternalClient, IssuerKeys, SignatureError, SignedToken, TrustAnchors,
+};
 
 use super::{
     Error, clock,
@@ -35,6 +39,9 @@ const FETCH_MAX: Duration = Duration::from_secs(10);
 /// Most bytes of a document of a provider. Large ones have some dozens of KiB, with certificates.
 const DOCUMENT_BYTES_MAX: usize = 512 << 10;
 
+/// The time for which groups that were fetched for a token count, as in Kubernetes.
+const GROUPS_FRESH: Duration = Duration::from_secs(10);
+
 /// Least time between two log lines about refused tokens: everybody can send some.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
@@ -51,6 +58,8 @@ struct Issuer {
     rules: JwtRules,
     algorithms: Vec<String>,
     source: KeySource,
+    /// The distributed groups by the token's claims, with the time of their fetch.
+    groups: Mutex<BTreeMap<String, (Value, Instant)>>,
     logins: AtomicU64,
     refusals: AtomicU64,
 }
@@ -129,12 +138,9 @@ impl Issuer {
                 .client()
                 .map_err(|why| format!("issuer.certificateAuthorityFile: {why}"))?,
         };
-        let usual =
-            format!("{}/.well-known/openid-configuration", issuer.url.trim_end_matches('/'));
-        let document = issuer.discovery_url.clone().unwrap_or(usual);
-        let (known, last, logins, refusals) = Default::default();
-        let source = KeySource { issuer: issuer.url.clone(), document, tls, known, last };
-        Ok(Self { url: issuer.url.clone(), rules, algorithms, source, logins, refusals })
+        let source = KeySource::new(&issuer.url, issuer.discovery_url.clone(), tls);
+        let (groups, logins, refusals) = Default::default();
+        Ok(Self { url: issuer.url.clone(), rules, algorithms, source, groups, logins, refusals })
     }
 
     async fn log_in(&self, token: &SignedToken<'_>) -> Result<User, String> {
@@ -145,17 +151,37 @@ impl Issuer {
     }
 
     async fn user(&self, token: &SignedToken<'_>) -> Result<User, String> {
-        let keys = self.source.keys().await?;
-        let verified = match token.verify(&keys, &self.algorithms) {
-            Err(SignatureError::UnknownKey(_)) => {
-                let keys = self.source.other(Some(&keys)).await?;
-                token.verify(&keys, &self.algorithms)
-            }
-            verified => verified,
-        };
-        let claims = verified.map_err(|error| error.to_string())?;
+        let signed = self.source.verify(token, &self.algorithms).await?;
+        let mut completed = None;
+        if let Some(claim) = self.rules.distributed_groups(signed, clock::now())? {
+            // In a box, so that the future of every other request is smaller.
+            let groups = Box::pin(self.groups(signed, &claim)).await;
+            let groups = groups.map_err(|why| format!("its claim {:?}: {why}", claim.name))?;
+            completed.insert(signed.clone())[claim.name] = groups;
+        }
+        let claims = completed.as_ref().unwrap_or(signed);
         let JwtUser { name, uid, groups, extra } = self.rules.user(claims, clock::now())?;
         Ok(User { name, uid, groups, extra })
+    }
+
+    /// The groups to which the claims of a token refer.
+    async fn groups(&self, claims: &Value, claim: &DistributedClaim<'_>) -> Result<Value, String> {
+        let recent = || self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = claims.to_string();
+        recent().retain(|_, (_, at)| at.elapsed() < GROUPS_FRESH);
+        if let Some((groups, _)) = recent().get(&key) {
+            return Ok(groups.clone());
+        }
+        let text = self.source.read_claim(claim).await?;
+        let token = SignedToken::parse(text.trim()).map_err(|error| error.to_string())?;
+        // The provider has signed the address, so it vouches for the issuer that answers there.
+        let other = KeySource::new(token.issuer(), None, self.source.tls.clone());
+        let source = if token.issuer() == self.url { &self.source } else { &other };
+        let answer = source.verify(&token, &self.algorithms).await?;
+        self.rules.is_valid(answer, clock::now())?;
+        let groups = answer.get(claim.name).ok_or("the token of its endpoint lacks it")?;
+        recent().insert(key, (groups.clone(), Instant::now()));
+        Ok(groups.clone())
     }
 }
 
@@ -174,6 +200,56 @@ struct KeySource {
 type LastFetch<'a> = tokio::sync::MutexGuard<'a, Option<(Instant, String)>>;
 
 impl KeySource {
+    fn new(issuer: &str, document: Option<String>, tls: Arc<ClientConfig>) -> Self {
+        let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let (known, last) = Default::default();
+        Self {
+            issuer: issuer.to_owned(),
+            document: document.unwrap_or_else(usual),
+            tls,
+            known,
+            last,
+        }
+    }
+
+    /// The claims of a token, if one of the provider's keys has signed them.
+    async fn verify<'a>(
+        &self,
+        token: &'a SignedToken<'_>,
+        algorithms: &[String],
+    ) -> Result<&'a Value, String> {
+        let keys = self.keys().await?;
+        let verified = match token.verify(&keys, algorithms) {
+            Err(SignatureError::UnknownKey(_)) => {
+                let keys = self.other(Some(&keys)).await?;
+                token.verify(&keys, algorithms)
+            }
+            verified => verified,
+        };
+        verified.map_err(|error| error.to_string())
+    }
+
+    /// Reads the token at the endpoint of a claim. The request and the address may hold secrets, so
+    /// no redirect is followed, and an error does not name the address.
+    async fn read_claim(&self, claim: &DistributedClaim<'_>) -> Result<String, String> {
+        if !claim.endpoint.starts_with("https://") {
+            return Err("its endpoint is not https://".to_owned());
+        }
+        let mut request = Request::get(claim.endpoint);
+        if let Some(token) = claim.access_token {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let failed = |error: &dyn std::fmt::Display| format!("its endpoint: {error}");
+        let request = request.body(Bytes::new()).map_err(|e| failed(&e))?;
+        let limits = AskLimits { connect: FETCH_MAX, answer: FETCH_MAX, bytes: DOCUMENT_BYTES_MAX };
+        let answer = ExternalClient::new(Some(self.tls.clone())).ask(request, limits).await;
+        let answer = answer.map_err(|e| failed(&e))?;
+        if answer.status != StatusCode::OK {
+            return Err(format!("its endpoint answered {}", answer.status));
+        }
+        String::from_utf8(answer.body().map_err(|e| failed(&e))?).map_err(|e| failed(&e))
+    }
+
     fn known(&self) -> Option<(Arc<IssuerKeys>, Instant)> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -263,6 +339,10 @@ impl KeySource {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
+    use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
+    use serde_json::json;
+
     use super::*;
     use crate::mock_host::{MockHost, response};
 
@@ -287,5 +367,71 @@ mod tests {
         assert_eq!(read("/moved").await.unwrap(), b"keys");
         assert!(read("/plain").await.unwrap_err().ends_with("is not https://"));
         assert!(read("/loop").await.unwrap_err().ends_with("more than 5 times"));
+    }
+
+    const ISSUER: &str = "https://login.test";
+
+    /// A valid token of `ann`, with further claims.
+    fn token(key: &KeyPair, mut claims: Value) -> String {
+        let usual = json!({ "iss": ISSUER, "aud": "mainstay", "sub": "ann", "exp": 1_u64 << 40 });
+        for (name, value) in usual.as_object().unwrap() {
+            claims.as_object_mut().unwrap().entry(name).or_insert(value.clone());
+        }
+        let parts = [json!({ "alg": "EdDSA" }), claims].map(|part| BASE64.encode(part.to_string()));
+        let content = parts.join(".");
+        format!("{content}.{}", BASE64.encode(key.sign(content.as_bytes()).unwrap()))
+    }
+
+    #[tokio::test]
+    async fn distributed_groups_count_only_when_they_are_signed_and_valid() {
+        let [key, stranger] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
+        let answers = BTreeMap::from([
+            ("/good", token(&key, json!({ "groups": ["dev"] }))),
+            ("/forged", token(&stranger, json!({ "groups": ["dev"] }))),
+            ("/expired", token(&key, json!({ "groups": ["dev"], "exp": 1 }))),
+            ("/empty", token(&key, json!({}))),
+        ]);
+        let host = MockHost::https(move |request| {
+            assert!(request.contains("authorization: Bearer secret\r\n"), "{request}");
+            match answers.get(request.split(' ').nth(1).unwrap()) {
+                Some(token) => response("200 OK", "", token),
+                None => response("302 Found", "location: /good\r\n", ""),
+            }
+        })
+        .await;
+        let TrustAnchors::Pem(ca) = &host.anchors else { panic!("{:?}", host.anchors) };
+        let config = json!({
+            "issuer": {
+                "url": ISSUER, "audiences": ["mainstay"],
+                "certificateAuthority": String::from_utf8_lossy(ca),
+            },
+            "claimMappings": {
+                "username": { "claim": "sub", "prefix": "" },
+                "groups": { "claim": "groups", "prefix": "login:" },
+            },
+        });
+        let issuer = Issuer::new(&serde_json::from_value(config).unwrap()).unwrap();
+        let public = BASE64.encode(key.public_key_raw());
+        let keys = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": public }] });
+        let keys = IssuerKeys::read(keys.to_string().as_bytes()).unwrap();
+        *issuer.source.known.lock().unwrap() = Some((Arc::new(keys), Instant::now()));
+        let groups = async |path: &str| {
+            let source =
+                json!({ "endpoint": format!("{}{path}", host.url), "access_token": "secret" });
+            let claims =
+                json!({ "_claim_names": { "groups": "a" }, "_claim_sources": { "a": source } });
+            let text = token(&key, claims);
+            issuer.user(&SignedToken::parse(&text).unwrap()).await.map(|user| user.groups)
+        };
+        assert_eq!(groups("/good").await.unwrap(), ["login:dev"]);
+        for (path, why) in [
+            ("/forged", "signature"),
+            ("/expired", "expired"),
+            ("/empty", "lacks"),
+            ("/moved", "302"),
+        ] {
+            let error = groups(path).await.unwrap_err();
+            assert!(error.contains(why), "{path}: {error}");
+        }
     }
 }
