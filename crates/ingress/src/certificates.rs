@@ -15,7 +15,7 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
 use crate::{
     client_certificate::{AnyClient, ClientCertificate},
-    p521::P521Key,
+    openssl_key::OpensslKey,
 };
 
 /// Days for which the proxy's own certificate is valid; each start creates a new one.
@@ -68,10 +68,11 @@ fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls::Error> {
     let broken = |error: rustls::pki_types::pem::Error| rustls::Error::General(error.to_string());
     let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>();
     let key = PrivateKeyDer::from_pem_slice(key).map_err(broken)?;
-    let key: Arc<dyn SigningKey> = match P521Key::read(&key) {
-        Some(key) => Arc::new(key),
-        None => default_provider().key_provider.load_private_key(key)?,
-    };
+    let key: Arc<dyn SigningKey> =
+        match default_provider().key_provider.load_private_key(key.clone_key()) {
+            Ok(key) => key,
+            Err(error) => Arc::new(OpensslKey::read(&key).ok_or(error)?),
+        };
     let certified = CertifiedKey::new(chain.map_err(broken)?, key);
     // The comparison of rustls refuses X.509 version 1.
     let (_, leaf) = x509_parser::parse_x509_certificate(certified.end_entity_cert()?)

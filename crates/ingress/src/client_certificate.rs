@@ -12,7 +12,10 @@ use node::ingress::{CertificateState, ClientRule};
 use rustls::{
     DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
     client::danger::HandshakeSignatureValid,
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{
+        WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+        verify_tls13_signature_with_raw_key,
+    },
     pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime, pem::PemObject},
     server::{
         WebPkiClientVerifier,
@@ -23,6 +26,8 @@ use x509_parser::{
     objects::{oid_registry, oid2abbrev},
     prelude::{AttributeTypeAndValue, X509Name},
 };
+
+use crate::version_1;
 
 /// The headers with which pods are told of a certificate, as by ingress-nginx.
 pub(crate) const HEADERS: [&str; 4] =
@@ -81,6 +86,12 @@ fn verify(
     issuers: &[CertificateDer<'_>],
     rule: &ClientRule,
 ) -> Option<()> {
+    let issuers = &issuers[..issuers.len().min(rule.settings.depth)];
+    if version_1::public_key(own).is_some() {
+        // Revocation lists are not applied to such a certificate, so it is denied if there are any.
+        let is_valid = version_1::is_valid(own, issuers, &rule.authorities).ok()?;
+        return (is_valid && rule.revocations.is_empty()).then_some(());
+    }
     let mut roots = RootCertStore::empty();
     for authority in CertificateDer::pem_slice_iter(&rule.authorities) {
         roots.add(authority.ok()?).ok()?;
@@ -93,7 +104,6 @@ fn verify(
     let provider = Arc::new(ring::default_provider());
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
     let verifier = builder.with_crls(revocations).build().ok()?;
-    let issuers = &issuers[..issuers.len().min(rule.settings.depth)];
     verifier.verify_client_cert(own, issuers, UnixTime::now()).ok().map(drop)
 }
 
@@ -156,7 +166,10 @@ impl ClientCertVerifier for AnyClient {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
+        match version_1::public_key(certificate) {
+            Some(key) => version_1::verify_tls12_signature(message, &key, signature, &self.0),
+            None => verify_tls12_signature(message, certificate, signature, &self.0),
+        }
     }
 
     fn verify_tls13_signature(
@@ -165,7 +178,12 @@ impl ClientCertVerifier for AnyClient {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
+        match version_1::public_key(certificate) {
+            Some(key) => {
+                verify_tls13_signature_with_raw_key(message, &key.raw.into(), signature, &self.0)
+            }
+            None => verify_tls13_signature(message, certificate, signature, &self.0),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

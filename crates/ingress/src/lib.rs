@@ -8,9 +8,9 @@
 //! | file | what it does |
 //! |---|---|
 //! | `listener` | accepts connections, with and without TLS |
-//! | `certificates`, `p521` | choose the certificate for each client, and sign with its key |
+//! | `certificates`, `openssl_key` | choose the certificate for each client, and sign with it |
 //! | `proxy_protocol` | reads which client a load balancer names |
-//! | `client_certificate`, `passwords`, `external_auth` | check who a client is |
+//! | `client_certificate`, `version_1`, `passwords`, `external_auth` | check who a client is |
 //! | `resolver` | looks up servers outside the cluster |
 //! | `forward` | forwards requests to endpoints, and the answers to clients |
 //! | `headers` | removes, adds and changes headers |
@@ -29,8 +29,8 @@ mod external_auth;
 mod forward;
 mod headers;
 mod listener;
+mod openssl_key;
 mod options;
-mod p521;
 mod passwords;
 mod pod_tls;
 mod pool;
@@ -40,6 +40,7 @@ pub mod stream;
 mod task;
 #[cfg(test)]
 mod tests;
+mod version_1;
 mod workers;
 
 use std::{

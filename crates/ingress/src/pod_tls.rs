@@ -23,7 +23,7 @@ pub fn pod_connector() -> Result<TlsConnector, String> {
 /// The signature of the handshake is not checked: a signature by an unverified key proves nothing,
 /// and rustls could not check it for X.509 version 1 or a P-521 key.
 #[derive(Debug)]
-struct AnyCertificate(Arc<rustls::crypto::CryptoProvider>);
+pub(crate) struct AnyCertificate(pub(crate) Arc<rustls::crypto::CryptoProvider>);
 
 impl rustls::client::danger::ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(

@@ -9,4 +9,5 @@ mod protocols;
 mod reload;
 mod tls;
 mod unusual;
+mod version_1;
 mod world;

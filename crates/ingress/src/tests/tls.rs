@@ -4,15 +4,6 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hyper::{StatusCode, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use model::Timestamp;
-use openssl::{
-    asn1::Asn1Time,
-    ec::{EcGroup, EcKey},
-    hash::MessageDigest,
-    nid::Nid,
-    pkey::{PKey, Private},
-    ssl::{SslAcceptor, SslConnector, SslMethod, SslVerifyMode, SslVersion},
-    x509::{X509, X509Name},
-};
 use serde_json::{Value, json};
 
 use super::{
@@ -109,6 +100,7 @@ fn made_by_openssl(name: &str, options: &str) -> (String, String) {
 async fn only_a_key_that_the_proxy_can_use_counts() {
     let cases = [
         ("rsa", "rsa:2048", true),
+        ("exponent", "rsa:2048 -pkeyopt rsa_keygen_pubexp:3", true),
         ("p256", "ec -pkeyopt ec_paramgen_curve:P-256", true),
         ("p384", "ec -pkeyopt ec_paramgen_curve:P-384", true),
         ("ed25519", "ed25519", true),
@@ -136,81 +128,5 @@ async fn only_a_key_that_the_proxy_can_use_counts() {
         assert_eq!(shown(&world, &host(name)).await == name, is_usable, "{name}");
         let status = world.ask(get(&host(name), "/")).await.status();
         assert_eq!(status == StatusCode::PERMANENT_REDIRECT, is_usable, "{name}");
-    }
-}
-
-/// A self-signed certificate of X.509 version 1 for `web.example`, and its key.
-fn version_1(curve: Nid) -> (X509, PKey<Private>) {
-    let key = EcKey::generate(&EcGroup::from_curve_name(curve).unwrap()).unwrap();
-    let key = PKey::from_ec_key(key).unwrap();
-    let mut name = X509Name::builder().unwrap();
-    name.append_entry_by_text("CN", "web.example").unwrap();
-    let (name, mut builder) = (name.build(), X509::builder().unwrap());
-    builder.set_subject_name(&name).unwrap();
-    builder.set_issuer_name(&name).unwrap();
-    builder.set_not_before(&Asn1Time::days_from_now(0).unwrap()).unwrap();
-    builder.set_not_after(&Asn1Time::days_from_now(9).unwrap()).unwrap();
-    builder.set_pubkey(&key).unwrap();
-    builder.sign(&key, MessageDigest::sha256()).unwrap();
-    let certificate = builder.build();
-    assert_eq!(certificate.version(), 0);
-    (certificate, key)
-}
-
-const CURVES_AND_VERSIONS: [(Nid, SslVersion); 4] = [
-    (Nid::X9_62_PRIME256V1, SslVersion::TLS1_2),
-    (Nid::X9_62_PRIME256V1, SslVersion::TLS1_3),
-    (Nid::SECP521R1, SslVersion::TLS1_2),
-    (Nid::SECP521R1, SslVersion::TLS1_3),
-];
-
-/// The client is OpenSSL, which checks the signature of the handshake.
-#[tokio::test]
-#[allow(clippy::disallowed_methods, reason = "a test that opens a socket")]
-async fn a_secret_may_have_version_1_and_a_p521_key() {
-    for (curve, version) in CURVES_AND_VERSIONS {
-        let (certificate, key) = version_1(curve);
-        let mut objects = all(&[], &[]);
-        objects[2]["spec"]["tls"] = json!([{ "hosts": ["web.example"], "secretName": "web" }]);
-        let mut secret = secret("web");
-        secret["data"] = json!({
-            "tls.crt": STANDARD.encode(certificate.to_pem().unwrap()),
-            "tls.key": STANDARD.encode(key.ec_key().unwrap().private_key_to_pem().unwrap()),
-        });
-        objects.push(secret);
-        let world = World::new(objects).await;
-        let at = world.https;
-        let shown = tokio::task::spawn_blocking(move || {
-            let mut client = SslConnector::builder(SslMethod::tls()).unwrap();
-            client.set_verify(SslVerifyMode::NONE);
-            client.set_max_proto_version(Some(version)).unwrap();
-            let stream = std::net::TcpStream::connect(at).unwrap();
-            client.build().connect("web.example", stream).unwrap().ssl().peer_certificate()
-        });
-        assert_eq!(shown.await.unwrap(), Some(certificate), "{curve:?} {version:?}");
-    }
-}
-
-#[tokio::test]
-#[allow(clippy::disallowed_methods, reason = "a test that opens a socket")]
-async fn a_pod_may_have_version_1_and_a_p521_key() {
-    // In TLS 1.2, OpenSSL shows a P-521 key only to clients that exchange keys on that curve.
-    for (curve, version) in CURVES_AND_VERSIONS {
-        if (curve, version) == (Nid::SECP521R1, SslVersion::TLS1_2) {
-            continue;
-        }
-        let (certificate, key) = version_1(curve);
-        let mut pod = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
-        pod.set_certificate(&certificate).unwrap();
-        pod.set_private_key(&key).unwrap();
-        pod.set_max_proto_version(Some(version)).unwrap();
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let stream = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let accept = move || pod.build().accept(listener.accept().unwrap().0).is_ok();
-        let is_accepted = tokio::task::spawn_blocking(accept);
-        let connector = crate::pod_connector().unwrap();
-        let connection = connector.connect("pod".try_into().unwrap(), stream).await;
-        assert!(connection.is_ok(), "{curve:?} {version:?}: {connection:?}");
-        assert!(is_accepted.await.unwrap());
     }
 }
