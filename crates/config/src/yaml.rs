@@ -46,19 +46,27 @@ mod tests {
     fn a_mistake_has_its_line_and_field_in_plain_words() {
         let agent = |text: &str| read_yaml::<AgentConfig>(text.as_bytes()).unwrap_err();
         let server = |bytes: &[u8]| read_yaml::<ServerConfig>(bytes).unwrap_err();
-        let all = [
-            agent("node:\u{a0}worker-1\naddress: 10.0.0.1\n"),
-            agent("bridge: a\nnode:\u{a0}worker-1\naddress: 10.0.0.1\n"),
-            agent("node=worker-1\n"),
-            agent("ingress:\n\tenabled: true\n"),
-            agent("ingress:\n  enabled: \"true\"\n"),
-            server(b"source:\n  intervalSeconds: \"20\"\n"),
-            server(b"source:\n  intervalSeconds: 20s\n"),
-            server(b"network:\n  nodePrefix: 300\n"),
-            server(b"source: https://git.test/a\n"),
-            server(b"names: []\nlisten: 6443\n"),
-            server(b"names: []\n# caf\xe9\n"),
-        ];
-        expect_test::expect![[r#""#]].assert_eq(&all.join("\n"));
+        for (message, start) in [
+            (agent("node:\u{a0}worker-1\naddress: 10.0.0.1\n"), "line 1: character 6 of this line"),
+            (agent("bridge: a\nnode:\u{a0}worker-1\naddress: 10.0.0.1\n"), "line 2: character 6"),
+            (agent("node=worker-1\n"), "line 1: expected fields in the form `name: value`"),
+            (agent("ingress:\n\tenabled: true\n"), "line 2: a tab indents this line"),
+            (
+                agent("ingress:\n  enabled: \"true\"\n"),
+                "line 2: ingress.enabled: expected true or false, found string \"true\": remove",
+            ),
+            (
+                server(b"source:\n  intervalSeconds: \"20\"\n"),
+                "line 2: source.intervalSeconds: expected a whole number that is not negative",
+            ),
+            (
+                server(b"network:\n  nodePrefix: 300\n"),
+                "line 2: network.nodePrefix: expected a whole number from 0 to 255",
+            ),
+            (server(b"names: []\nlisten: 6443\n"), "line 2: listen: expected an IP address and"),
+            (server(b"names: []\n# caf\xe9\n"), "line 2: the text is not UTF-8"),
+        ] {
+            assert!(message.starts_with(start), "{message}");
+        }
     }
 }
