@@ -113,7 +113,7 @@ fn obstacle(view: &View, object: &Object) -> Option<String> {
         ));
     }
     let info = view.kinds().lookup(&key.kind)?;
-    if info.runtime || info.group == kinds::GROUP || info.group == "apiregistration.k8s.io" {
+    if info.runtime || info.group == kinds::GROUP {
         return Some("only the cluster writes objects of this kind".to_owned());
     }
     if info.inert {

@@ -2,9 +2,10 @@
 //!
 //! `/api`, `/apis` and a document for each group and version, or a single document with all groups
 //! for clients that accept the aggregated form (kubectl from 1.26). Resources that are answered but
-//! not stored (reviews) are in [`ANSWERED`]; custom kinds are added in [`resources`].
+//! not stored (reviews) are in [`ANSWERED`]; custom kinds are added in [`resources`], and the
+//! groups of extension servers in [`served`].
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use axum::{
     extract::{Path, State},
@@ -12,12 +13,16 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use kinds::{ANSWERED, KindInfo, Subresource, VirtualResource};
+use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
+use kinds::{ANSWERED, ExtensionServer, KindInfo, Subresource, VirtualResource};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256, Sha512};
 use state::View;
 
-use super::{Api, Failure, negotiate};
+use super::{Api, Failure, aggregation::catalog::ResourceList, negotiate};
+
+/// The priority of a local version among those of extension servers: that of a custom kind.
+const LOCAL_VERSION_PRIORITY: i32 = 100;
 
 /// One resource as discovery shows it.
 struct Resource {
@@ -33,8 +38,25 @@ struct Resource {
     subresources: Vec<Subresource>,
 }
 
-/// Resources by group and version.
-type Groups = BTreeMap<(String, String), Vec<Resource>>;
+/// One version of a group.
+#[derive(Default)]
+struct Version {
+    /// The resources that this server serves.
+    resources: Vec<Resource>,
+    /// The extension server that serves the version instead.
+    extension: Option<Extension>,
+}
+
+/// An extension server as discovery shows it.
+struct Extension {
+    group_priority: i32,
+    version_priority: i32,
+    /// `None` while the server is not available.
+    resources: Option<Arc<ResourceList>>,
+}
+
+/// The versions of all groups, by group and version.
+type Groups = BTreeMap<(String, String), Version>;
 
 fn texts<T: AsRef<str>>(list: &[T]) -> Vec<String> {
     list.iter().map(|text| text.as_ref().to_owned()).collect()
@@ -71,20 +93,40 @@ fn answered(of: &VirtualResource) -> Resource {
     }
 }
 
-/// All resources that the API serves now.
+/// All resources that this server serves itself.
 fn resources(view: &View) -> Groups {
     let mut groups = Groups::new();
     let key = |group: &str, version: &str| (group.to_owned(), version.to_owned());
     for info in view.kinds().iter() {
         for (group, version, api_version) in info.group_versions() {
-            groups.entry(key(group, version)).or_default().push(stored(info, api_version));
+            groups.entry(key(group, version)).or_default().resources.push(stored(info, api_version));
         }
     }
     for of in ANSWERED {
-        groups.entry(key(of.group, of.version)).or_default().push(answered(of));
+        groups.entry(key(of.group, of.version)).or_default().resources.push(answered(of));
     }
-    for list in groups.values_mut() {
-        list.sort_by(|a, b| a.plural.cmp(&b.plural));
+    for version in groups.values_mut() {
+        version.resources.sort_by(|a, b| a.plural.cmp(&b.plural));
+    }
+    groups
+}
+
+/// All groups, with those of extension servers as they answered their last check.
+fn served(api: &Api) -> Groups {
+    let (view, catalog) = (api.view(), api.backend.catalog());
+    let mut groups = resources(&view);
+    for (object, registration) in view.list::<APIService>(None) {
+        let server = ExtensionServer::of(registration).filter(|s| !s.is_shadowed(view.kinds()));
+        let Some((server, spec)) = server.zip(registration.spec.as_ref()) else { continue };
+        let resources = catalog.get(object.key().name.as_str()).cloned();
+        let resources = resources.filter(|_| kinds::is_extension_available(registration));
+        let version = groups.entry((server.group, server.version)).or_default();
+        // The built-in metrics stay listed until their replacement answers.
+        if resources.is_some() || version.resources.is_empty() {
+            let (group_priority, version_priority) =
+                (spec.group_priority_minimum, spec.version_priority);
+            version.extension = Some(Extension { group_priority, version_priority, resources });
+        }
     }
     groups
 }
@@ -116,7 +158,7 @@ pub(super) async fn groups(
     State(api): State<Api>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let all = resources(&api.view());
+    let all = served(&api);
     match negotiate::discovery(&headers, true)? {
         negotiate::Discovery::Aggregated(version) => {
             Ok(aggregated(&headers, version, &all, |group| !group.is_empty()))
@@ -136,7 +178,7 @@ pub(super) async fn group(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let all = resources(&api.view());
+    let all = served(&api);
     if name.is_empty() || !all.keys().any(|(group, _)| *group == name) {
         return Ok(no_page());
     }
@@ -167,7 +209,7 @@ pub(super) async fn core_version(
 
 fn listed(api: &Api, headers: &HeaderMap, group: &str, version: &str) -> Result<Response, Failure> {
     let all = resources(&api.view());
-    let Some(list) = all.get(&(group.to_owned(), version.to_owned())) else {
+    let Some(Version { resources: list, .. }) = all.get(&(group.to_owned(), version.to_owned())) else {
         return match has_group(&api.view(), group) {
             true => Err(Failure::no_resource()),
             false => Ok(no_page()),
@@ -201,16 +243,26 @@ fn group_value(all: &Groups, name: &str) -> Value {
 fn names_of(all: &Groups) -> Vec<&str> {
     let mut names: Vec<&str> = all.keys().map(|(group, _)| group.as_str()).collect();
     names.dedup();
-    names.sort_by_key(|group| std::cmp::Reverse(kinds::group_priority(group, "").0));
+    let priority = |name: &str| {
+        let versions = all.iter().filter(|((group, _), _)| group == name);
+        let priorities = versions.map(|(_, version)| match &version.extension {
+            Some(extension) => extension.group_priority,
+            None => kinds::group_priority(name, "").0,
+        });
+        priorities.max()
+    };
+    names.sort_by_cached_key(|group| Reverse(priority(group)));
     names
 }
 
-/// The versions of a group, the newest stable one first.
+/// The versions of a group by priority; among equal ones, the newest stable one first.
 fn versions_of<'a>(all: &'a Groups, name: &str) -> Vec<&'a str> {
-    let of_group = all.keys().filter(|(group, _)| group == name);
-    let mut versions: Vec<&str> = of_group.map(|(_, version)| version.as_str()).collect();
-    versions.sort_by_key(|version| std::cmp::Reverse(age(version)));
-    versions
+    let mut versions: Vec<_> = all.iter().filter(|((group, _), _)| group == name).collect();
+    versions.sort_by_key(|((_, name), version)| {
+        let priority = version.extension.as_ref().map(|extension| extension.version_priority);
+        Reverse((priority.unwrap_or(LOCAL_VERSION_PRIORITY), age(name)))
+    });
+    versions.into_iter().map(|((_, name), _)| name.as_str()).collect()
 }
 
 /// Orders versions: stable ones last, then by number.
@@ -265,11 +317,11 @@ fn aggregated(
         .map(|group| {
             let versions = versions_of(all, group).into_iter().map(|version| {
                 let key = (group.to_owned(), version.to_owned());
-                let list = all.get(&key).into_iter().flatten();
+                let resources = all.get(&key).and_then(aggregated_resources);
                 json!({
                     "version": version,
-                    "resources": list.map(aggregated_resource).collect::<Vec<_>>(),
-                    "freshness": "Current",
+                    "freshness": if resources.is_some() { "Current" } else { "Stale" },
+                    "resources": resources.unwrap_or_default(),
                 })
             });
             let mut metadata = json!({});
@@ -288,6 +340,14 @@ fn aggregated(
     let media =
         format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
     tagged(headers, &format!("{body}\n"), &media)
+}
+
+/// The resources of a version; `None` when its extension server is not available.
+fn aggregated_resources(version: &Version) -> Option<Vec<Value>> {
+    match &version.extension {
+        Some(extension) => Some(extension.resources.as_ref()?.aggregated()),
+        None => Some(version.resources.iter().map(aggregated_resource).collect()),
+    }
 }
 
 /// The kind in the aggregated form, which gives group and version only where they differ from the
@@ -361,7 +421,7 @@ pub(super) async fn nothing() -> Response {
 
 /// `GET /`: the paths that are not resources, and the groups.
 pub(super) async fn paths(State(api): State<Api>, headers: HeaderMap) -> Response {
-    let all = resources(&api.view());
+    let all = served(&api);
     let mut paths: Vec<String> =
         ["/api", "/apis", "/healthz", "/livez", "/metrics", "/readyz", "/version"]
             .map(str::to_owned)

@@ -10,7 +10,7 @@ use axum::{
 use super::Api;
 
 /// The header that identifies one request in answers and in the audit log.
-const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
+pub(super) const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 /// Most bytes of an id that a client sends.
 const AUDIT_ID_BYTES_MAX: usize = 64;

@@ -13,6 +13,7 @@
 //! | `/api` `/apis` and below, to the version | users with the right ([`authz`]) | the list of resources ([`discovery`]) |
 //! | `/api/V/…` `/apis/G/V/…` | users with the right | objects ([`resources`], whose page lists the places where other modules connect) |
 //! | `/apis/metrics.k8s.io/…` | users with the right | the present use of CPU and memory by nodes and pods ([`top`]) |
+//! | `/apis/G/V/…` of an APIService with a Service | users with the right | the answer of that Service ([`aggregation`]) |
 //! | `POST /hooks/git` | everybody (the backend checks the signature) | whether the pushed repository is a source |
 //! | `/openapi/v2` `/openapi/v3` | users with the right | the OpenAPI documents of all resources |
 //! | `/.well-known/openid-configuration` `/openid/v1/jwks` | users with the right | the keys that verify tokens ([`tokens`]) |
@@ -29,6 +30,7 @@
 
 mod admission;
 mod adopt;
+mod aggregation;
 mod audit;
 mod authn;
 mod authz;
@@ -83,6 +85,7 @@ use tower::{Service, ServiceExt};
 
 pub use admission::webhooks;
 pub use adopt::{AdoptReport, adoptable};
+pub use aggregation::{as_aggregator, catalog::{Catalog, ResourceList}, route as extension_for};
 pub use audit::{Audit, AuditLevel, AuditSettings, Deed};
 pub use caller::{Peer, User};
 pub use failure::{Cause, Details, Failure};
@@ -99,6 +102,7 @@ pub use streams::connect_to_service;
 pub use talk::RollbackRequest;
 pub use top::usage;
 
+use kinds::ExtensionServer;
 use model::{CommitId, CommitName, NodeName, Object, Timestamp};
 use report::{BranchLine, LogFacts, NodeVerdict, PlanReport, RebalanceReport, Sample};
 use state::{Command, Outcome, View};
@@ -214,6 +218,22 @@ pub trait Backend: WebhookCaller + 'static {
     /// After a switch of protocols, the answer carries the connection ([`hyper::upgrade::on`]).
     /// Fails when the node is not known or does not answer.
     fn ask(&self, node: NodeName, request: Request) -> BoxFuture<'_, Result<Response, Failure>>;
+
+    /// Sends a request to an extension server as the front proxy, and returns the answer as
+    /// [`ask`](Self::ask) does.
+    fn ask_extension<'a>(
+        &'a self,
+        server: &'a ExtensionServer,
+        _request: Request,
+    ) -> BoxFuture<'a, Result<Response, Failure>> {
+        let text = format!("this server does not reach {}", server.host());
+        std::future::ready(Err(Failure::unavailable(text))).boxed()
+    }
+
+    /// The resources of the extension servers that answer this server.
+    fn catalog(&self) -> Arc<Catalog> {
+        Arc::default()
+    }
 
     /// A page about this server's own machine, in the form of the kubelet.
     fn own_page(&self, request: Request) -> BoxFuture<'_, Result<Response, Failure>> {
@@ -431,6 +451,11 @@ impl Guards {
         let info = &Arc::new(RequestInfo::read(&request));
         request.extensions_mut().insert(info.clone());
         let answered = async |request| {
+            let extension = aggregation::route(&api.view(), &info.path);
+            if let Some(server) = extension {
+                let proxied = async { aggregation::proxy(api, &server?, request).await };
+                return Box::pin(proxied).await.unwrap_or_else(IntoResponse::into_response);
+            }
             let request = request::without_last_slash(request);
             match resources::is_stored(info) {
                 // On the heap, because the future of each guard around it would otherwise contain

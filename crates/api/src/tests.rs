@@ -48,6 +48,7 @@ pub(super) struct Fake {
     /// The agent of every node; without one, each answer is the same text.
     agent: Option<Router>,
     is_behind: bool,
+    pub(super) catalog: Mutex<Arc<crate::Catalog>>,
 }
 
 impl Fake {
@@ -76,6 +77,7 @@ impl Fake {
             token_key,
             agent,
             is_behind: false,
+            catalog: Mutex::default(),
         }
     }
 
@@ -87,6 +89,11 @@ impl Fake {
     /// A backend whose nodes have this agent.
     pub(super) fn with_agent(cluster: &Cluster, agent: Router) -> Arc<Self> {
         Arc::new(Self { agent: Some(agent), ..Self::of(cluster) })
+    }
+
+    /// A backend that accepts every write, and whose extension servers are this router.
+    pub(super) fn with_extension(cluster: &Cluster, server: Router) -> Arc<Self> {
+        Arc::new(Self { agent: Some(server), writes: Writes::Direct, ..Self::of(cluster) })
     }
 
     /// A backend that accepts every write.
@@ -347,6 +354,16 @@ impl Backend for Fake {
     }
     fn token_keys(&self) -> Vec<Value> {
         vec![self.token_key.public()]
+    }
+    fn ask_extension<'a>(
+        &'a self,
+        server: &'a kinds::ExtensionServer,
+        request: Request<Body>,
+    ) -> BoxFuture<'a, Result<Response<Body>, Failure>> {
+        self.ask(NodeName::new(&server.host()), request)
+    }
+    fn catalog(&self) -> Arc<crate::Catalog> {
+        self.catalog.lock().unwrap().clone()
     }
     fn ask(
         &self,

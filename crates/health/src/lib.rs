@@ -23,6 +23,7 @@ use k8s_openapi::api::{
     core::v1::{Namespace, Node, PersistentVolumeClaim, Pod, Service},
     networking::v1::Ingress,
 };
+use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use model::Object;
 use state::View;
 
@@ -77,6 +78,8 @@ pub fn of_status(object: &Object) -> Health {
         network::of_service(service)
     } else if let Some(claim) = object.view::<PersistentVolumeClaim>() {
         of_claim(claim)
+    } else if let Some(api) = object.view::<APIService>().filter(|_| !object.is_terminating()) {
+        of_api_service(api)
     } else if object.is_terminating() {
         Health::new(0, 1, "Terminating", "")
     } else {
@@ -99,6 +102,15 @@ fn of_autoscaler(scaler: &HorizontalPodAutoscaler) -> Health {
         "ScalingDisabled" => Health::new(1, 1, reason, message),
         _ => Health::fault(reason, message),
     }
+}
+
+fn of_api_service(registration: &APIService) -> Health {
+    let Some(condition) = kinds::api_availability(registration) else {
+        return Health::new(0, 1, "Pending", "");
+    };
+    let [reason, message] =
+        [&condition.reason, &condition.message].map(|text| text.as_deref().unwrap_or_default());
+    if condition.status == "True" { Health::healthy("Available") } else { Health::fault(reason, message) }
 }
 
 fn of_claim(claim: &PersistentVolumeClaim) -> Health {

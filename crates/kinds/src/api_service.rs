@@ -6,7 +6,11 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{
     APIService, APIServiceSpec, APIServiceStatus,
 };
 
-use super::{Kind, field::Check, names, registry};
+use super::{Kind, field::Check, gateway::GATEWAY_GROUP, names, registry, unsupported::is_kubernetes_group};
+
+/// The only built-in APIService that may name a Service: the manifests of metrics-server and of
+/// prometheus-adapter register it.
+pub const METRICS_API_SERVICE: &str = "v1beta1.metrics.k8s.io";
 
 /// The port of the Service behind an APIService.
 const PORT: i32 = 443;
@@ -97,11 +101,21 @@ impl Kind for APIService {
         check.text("spec.version", version, names::dns1035_label(version));
         validate_priorities(&spec, check);
         validate_service(&spec, check);
+        if spec.service.is_some() && is_built_in(group) {
+            let text = "the cluster serves this group itself: choose another group";
+            check.invalid("spec.group", group, text);
+        }
     }
 
     fn prepare_create(&mut self) {
         self.status = Some(APIServiceStatus::default());
     }
+}
+
+/// Whether no extension server may serve any version of a group.
+fn is_built_in(group: &str) -> bool {
+    let is_served = group_versions().iter().any(|(served, _)| *served == group);
+    group != "metrics.k8s.io" && (is_served || is_kubernetes_group(group) || group == GATEWAY_GROUP)
 }
 
 fn validate_priorities(spec: &APIServiceSpec, check: &mut Check) {

@@ -34,6 +34,7 @@ mod endpoint_slice;
 mod endpoints;
 mod environment;
 mod event;
+mod extension_server;
 mod field;
 mod flow;
 pub mod gateway;
@@ -121,7 +122,8 @@ pub use all::{Kinds, ServedKind};
 pub use api_access::{
     MIRROR, MIRRORS_NAMESPACE, PARTS, give_api_access, is_part_pod, renamed_pod, unplace,
 };
-pub use api_service::{group_priority, group_versions};
+pub use api_service::{METRICS_API_SERVICE, group_priority, group_versions};
+pub use extension_server::{API_AVAILABLE, API_LOCAL, ExtensionServer, api_availability, is_extension_available};
 pub use binding::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, changes_only_binding, drop_binding, drop_claim_uid,
 };

@@ -436,8 +436,7 @@ fn registration_group() -> Vec<KindInfo> {
             .cluster()
             .with_status()
             .category(&["api-extensions"])
-            .name_is(names::path_segment)
-            .made_by_cluster(),
+            .name_is(names::path_segment),
     ]
 }
 

@@ -335,6 +335,12 @@ fn take_object(spot: &Spot<'_>, kinds: &Kinds, mut value: Value, result: &mut Fi
         return;
     }
     if let Some(info) = info {
+        if info.group == "apiregistration.k8s.io" && value["spec"]["service"].is_null() {
+            let message = "Required value: the cluster registers its own groups and those of \
+                           CustomResourceDefinitions: name a Service, or remove this APIService";
+            push(spot, &mut result.problems, || spot.problem("spec.service", message.to_owned()));
+            return;
+        }
         if info.runtime {
             let message = format!(
                 "Forbidden: {kind} objects are made by the cluster itself: remove this one from \

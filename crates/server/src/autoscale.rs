@@ -1,19 +1,21 @@
 //! Gathers the metrics for HorizontalPodAutoscalers and proposes the changes that follow, while
 //! this server leads.
 //!
-//! In: the CPU and memory use of nodes, as `kubectl top` shows it, and the metrics of the
-//! Prometheus that the configuration names. Out: the commands of `plan::autoscaler`. Only the
-//! leader remembers earlier metrics: a new leader starts with the present ones.
+//! In: the CPU and memory use of nodes, as `kubectl top` shows it, and the metrics of adapters
+//! or of the Prometheus that the configuration names. Out: the commands of `plan::autoscaler`. Only
+//! the leader remembers earlier metrics: a new leader starts with the present ones.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use api::Failure;
 use axum::body::Bytes;
 use futures_util::{StreamExt, stream};
-use hyper::{Request, Uri, header};
+use hyper::{Method, Request, Uri, header};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use model::{GroupKind, Quantity};
 use plan::autoscaler::{self, Figures, Memories, Series};
 use serde::Deserialize;
+use serde_json::Value;
 use state::{Outcome, View};
 use tokio_util::sync::CancellationToken;
 use trust::AskLimits;
@@ -53,7 +55,7 @@ impl Prometheus {
 
     /// The answer to one query, or the reason why there is none.
     async fn ask(&self, query: &str) -> Result<Vec<Series>, String> {
-        let text = percent_encoded(query);
+        let text = autoscaler::escaped(query);
         let request = Request::get(format!("{}/api/v1/query?query={text}", self.path))
             .header(header::HOST, &self.address)
             .body(Bytes::new())
@@ -101,10 +103,25 @@ fn read(body: &[u8]) -> Result<Vec<Series>, String> {
     Ok(data.result.into_iter().filter_map(series).collect())
 }
 
-fn percent_encoded(text: &str) -> String {
-    let plain = |b: &u8| b.is_ascii_alphanumeric() || b"-._~".contains(b);
-    let one = |b: u8| if plain(&b) { char::from(b).to_string() } else { format!("%{b:02X}") };
-    text.bytes().map(one).collect()
+/// Asks the adapter that serves a path of the API.
+async fn ask_adapter(view: &View, backend: &Backend, query: &str) -> Result<Vec<Series>, Failure> {
+    let path = query.split('?').next().unwrap_or_default();
+    let server = api::extension_for(view, path).ok_or_else(Failure::no_resource)??;
+    let body = backend.extensions.fetch(&server, Method::GET, query).await?;
+    let wrong = || Failure::unavailable("its answer is not a list of metric values");
+    read_adapter(&body).ok_or_else(wrong)
+}
+
+/// The values of a `MetricValueList` or an `ExternalMetricValueList`.
+fn read_adapter(body: &[u8]) -> Option<Vec<Series>> {
+    let list: Value = serde_json::from_slice(body).ok().filter(Value::is_object)?;
+    let series = |item: &Value| {
+        let value = &item["value"];
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let pod = item["describedObject"]["name"].as_str().unwrap_or_default().to_owned();
+        Some(Series { pod, milli: Quantity::parse(&text).ok()?.as_milli().max(0) })
+    };
+    list["items"].as_array().into_iter().flatten().map(series).collect()
 }
 
 /// Checks the autoscalers every [`autoscaler::PERIOD_SECONDS`], until `stop`; a new or changed
@@ -162,6 +179,10 @@ fn scalers(view: &View) -> BTreeMap<String, Option<i64>> {
 async fn gather(view: &View, backend: &Backend, prometheus: Option<&Prometheus>) -> Figures {
     let one = |query: String| async move {
         let answer = match prometheus {
+            _ if autoscaler::is_for_adapter(&query) => {
+                let answer = ask_adapter(view, backend, &query).await;
+                answer.map_err(|failure| format!("the adapter at {query}: {}", failure.message))
+            }
             Some(prometheus) => prometheus.ask(&query).await,
             None => Err("no Prometheus is named in the servers' autoscaling.prometheus".to_owned()),
         };
@@ -188,7 +209,19 @@ mod tests {
         let text = r#"{"status":"error","errorType":"bad_data","error":"parse error"}"#;
         assert_eq!(read(text.as_bytes()), Err("parse error".to_owned()));
         assert!(read(b"<html>").is_err());
-        assert_eq!(percent_encoded("sum({a=\"b c\"})"), "sum%28%7Ba%3D%22b%20c%22%7D%29");
+        assert_eq!(autoscaler::escaped("sum({a=\"b c\"})"), "sum%28%7Ba%3D%22b%20c%22%7D%29");
+    }
+
+    #[test]
+    fn answers_are_read_as_adapters_write_them() {
+        let text = r#"{"items":[{"describedObject":{"kind":"Pod","name":"web-1"},"value":"1500m"},
+            {"metricName":"queue","value":"2k"},{"value":3}]}"#;
+        let series = |pod: &str, milli| Series { pod: pod.to_owned(), milli };
+        let expected = vec![series("web-1", 1500), series("", 2_000_000), series("", 3000)];
+        assert_eq!(read_adapter(text.as_bytes()), Some(expected));
+        assert_eq!(read_adapter(br#"{"items":null}"#), Some(vec![]));
+        assert_eq!(read_adapter(br#"{"items":[{"value":"many"}]}"#), None);
+        assert_eq!(read_adapter(b"<html>"), None);
     }
 
     /// A process that is stopped at the end of the test.

@@ -45,7 +45,7 @@ use super::{
     Store, branches, clock,
     dispatch::Dispatch,
     driver::DriverStats,
-    export, import,
+    export, extension_client::ExtensionClient, import,
     keys::Keys,
     nudge::Nudge,
     presence::{self, NodePages, PAGES_PATH},
@@ -83,6 +83,8 @@ pub(super) struct Backend {
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) settings: Arc<Settings>,
     pub(super) pages: NodePages,
+    pub(super) extensions: ExtensionClient,
+    pub(super) catalog: watch::Receiver<Arc<api::Catalog>>,
 }
 
 impl WebhookCaller for Backend {
@@ -371,6 +373,18 @@ impl api::Backend for Backend {
         request: Request<Body>,
     ) -> BoxFuture<'_, Result<Response<Body>, Failure>> {
         async move { self.ask_machine(&self.store.view(), node, request).await }.boxed()
+    }
+
+    fn ask_extension<'a>(
+        &'a self,
+        server: &'a kinds::ExtensionServer,
+        request: Request<Body>,
+    ) -> BoxFuture<'a, Result<Response<Body>, Failure>> {
+        self.extensions.send(server, request).boxed()
+    }
+
+    fn catalog(&self) -> Arc<api::Catalog> {
+        self.catalog.borrow().clone()
     }
 
     fn own_page(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Body>, Failure>> {

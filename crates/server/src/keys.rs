@@ -219,6 +219,15 @@ impl Keys {
         with_first(self.server_ca.certificate(), &self.roots)
     }
 
+    /// The certificates of the front-proxy CAs with which this server, or one that is a step ahead
+    /// or behind, may sign.
+    pub(super) fn front_proxy_roots(&self) -> Result<String, trust::Error> {
+        let next = self.record.as_ref().map(|record| record.new.read()).transpose()?;
+        let next = next.filter(|next| next.key() != self.server_ca.key());
+        let cas = std::iter::once(&self.server_ca).chain(&next);
+        cas.map(|ca| trust::FrontProxyCa::of(ca)?.certificate()).collect()
+    }
+
     /// Writes the keys into a server's folder.
     pub(super) fn save(&self, files: &KeyFiles) -> Result<(), trust::Error> {
         files.replace_ca(&self.ca, &self.roots)?;
@@ -322,6 +331,9 @@ mod tests {
                     // The last step begins when nobody shows certificates of the old CA.
                     assert!(accepted.contains(&ca.hash().unwrap()), "{:?}", record.rotation.step);
                 }
+                let front_proxy = trust::FrontProxyCa::of(&one.keys.ca).unwrap().certificate();
+                let published = other.keys.front_proxy_roots().unwrap();
+                assert!(published.contains(&front_proxy.unwrap()), "{:?}", record.rotation.step);
                 let token = one.keys.token_key.sign(b"{}").unwrap();
                 assert!(other.keys.open_token(&token, later).is_some());
             }
@@ -335,6 +347,7 @@ mod tests {
         assert_eq!(record.rotation.step, Step::Done);
         assert_ne!(behind.keys.ca.hash().unwrap(), old.hash().unwrap());
         assert_eq!(behind.files.ca_certificate().unwrap(), behind.keys.ca.certificate());
+        assert_eq!(trust::root_hashes(&behind.keys.front_proxy_roots().unwrap()).len(), 1);
         assert_eq!(behind.keys.public_token_keys(later).len(), 2);
         let year = later.plus_seconds(TOKEN_SECONDS);
         assert_eq!(behind.keys.public_token_keys(year).len(), 1);

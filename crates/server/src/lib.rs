@@ -13,6 +13,7 @@
 
 mod acme;
 mod acme_timing;
+mod aggregation;
 mod ask_leader;
 mod ask_node;
 mod autoscale;
@@ -30,6 +31,7 @@ mod dispatch;
 mod drift;
 mod driver;
 mod export;
+mod extension_client;
 mod follow;
 mod forward;
 mod github_app;
@@ -86,6 +88,7 @@ use axum::Router;
 use config::{
     AuditConfig, AuditLevelConfig, DecryptionConfig, ServerConfig, SourceConfig, WritesConfig,
 };
+use extension_client::ExtensionClient;
 use follow::SourceImporter;
 use futures_util::future::BoxFuture;
 use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
@@ -261,7 +264,11 @@ impl Server {
             telling: Arc::default(),
         };
         let pages = NodePages::default();
+        let extensions = ExtensionClient { store: store.clone(), keys: keys.clone() };
+        let catalog = watch::Sender::default();
         let backend = Arc::new(backend::Backend {
+            extensions: extensions.clone(),
+            catalog: catalog.subscribe(),
             pages: pages.clone(),
             nudge: nudge.clone(),
             store: store.clone(),
@@ -329,6 +336,7 @@ impl Server {
         }
         settings::tasks::spawn(&mut loops, &backend, reports, address, &stop);
         loops.spawn(signer::run(store.clone(), keys, stop.clone()));
+        loops.spawn(aggregation::run(extensions, catalog, stop.clone()));
         loops.spawn(rotations.run(stop.clone()));
         loops.spawn(preview::Previewer::new(importer.clone()).run(branches, stop.clone()));
         loops.spawn({

@@ -121,16 +121,26 @@ pub async fn ask_over(
 ) -> Result<Answer, AskError> {
     let deadline = Instant::now() + limits.answer;
     let late = |_| AskError::Unanswered(format!("no answer within {:?}", limits.answer));
-    let name = ServerName::try_from(host.to_owned())
-        .map_err(|e| AskError::Malformed(format!("{host:?}: {e}")))?;
-    let asking = async {
-        let stream = TlsConnector::from(tls).connect(name, stream).await;
-        let mut sender = converse(stream.map_err(|e| unreachable(&e))?).await?;
-        let request = request.map(Full::new);
-        sender.send_request(request).await.map_err(|e| unanswered("no answer", &e))
-    };
+    let asking = send_over(tls, host, stream, request.map(Full::new));
     let response = timeout_at(deadline, asking).await.map_err(late).flatten()?;
     Ok(Answer::read(response, limits.bytes, deadline - Instant::now()).await)
+}
+
+/// As [`ask_over`], with streamed bodies and without a time limit.
+pub async fn send_over<B>(
+    tls: Arc<ClientConfig>,
+    host: &str,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    request: Request<B>,
+) -> Result<Response<Incoming>, AskError>
+where
+    B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|e| AskError::Malformed(format!("{host:?}: {e}")))?;
+    let stream = TlsConnector::from(tls).connect(name, stream).await;
+    let mut sender = converse(stream.map_err(|e| unreachable(&e))?).await?;
+    sender.send_request(request).await.map_err(|e| unanswered("no answer", &e))
 }
 
 /// Posts JSON to the server at `address` (`host:port`) and reads its answer.

@@ -309,11 +309,11 @@ fn validity(params: &mut CertificateParams, now: Timestamp, seconds: i64) {
     params.not_after = now + time::Duration::seconds(seconds);
 }
 
-fn moment(at: Timestamp) -> OffsetDateTime {
+pub(super) fn moment(at: Timestamp) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(at.0.div_euclid(1000)).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-fn name(common_name: &str) -> DistinguishedName {
+pub(super) fn name(common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common_name);
     name

@@ -24,7 +24,7 @@ use std::{
 
 use axum::{
     extract::Request,
-    http::{HeaderName, HeaderValue},
+    http::{HeaderName, HeaderValue, header::UPGRADE},
     response::{IntoResponse, Response},
 };
 use tokio::sync::oneshot;
@@ -235,7 +235,13 @@ pub(super) async fn share<F: Future<Output = Response>>(
     let nobody = User::anonymous();
     let user = request.extensions().get::<User>().unwrap_or(&nobody);
     let (lane, user) = (Lane::of(user, info), user.name.clone());
-    let answered = match Class::of(info) {
+    // An extension server may switch protocols at any of its paths.
+    let may_switch = info.path.starts_with("/apis/") && request.headers().contains_key(UPGRADE);
+    let class = match Class::of(info) {
+        Class::Short if may_switch => Class::Stream,
+        class => class,
+    };
+    let answered = match class {
         Class::Free => Ok(next(request).await),
         Class::Short => match api.shares.seat(lane, &user).await {
             Ok(_place) => Ok(next(request).await),

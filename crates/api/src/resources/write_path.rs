@@ -16,8 +16,9 @@ use k8s_openapi::{
         batch::v1::{CronJob, Job},
         core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod},
     },
+    kube_aggregator::pkg::apis::apiregistration::v1::APIService,
 };
-use kinds::{Apply, GitSource, KindInfo};
+use kinds::{Apply, ExtensionServer, GitSource, KindInfo};
 use model::{Key, Object, Seal};
 use state::{MAIN_SOURCE, View};
 
@@ -75,10 +76,10 @@ pub(super) fn judge(
     if let Some(why) = unit(view, change) {
         return refused(why);
     }
-    if change.info.group == "apiregistration.k8s.io" {
+    if is_local_api(change) {
         return refused(
-            "every API of this cluster is answered by its own servers, and they list what they \
-             serve; other servers cannot be added"
+            "the cluster registers its own groups and those of CustomResourceDefinitions; only an \
+             APIService of another group, with spec.service, can be written"
                 .to_owned(),
         );
     }
@@ -134,6 +135,17 @@ pub(super) fn judge(
         (Writes::Commit, None) if is_beside(change) => Ok(WritePath::Log),
         (Writes::Commit | Writes::Direct, _) => Ok(WritePath::Git),
     }
+}
+
+/// Whether a write creates or changes an APIService without a Service, other than to replace the
+/// built-in metrics.
+fn is_local_api(change: &Change<'_>) -> bool {
+    let is_local = |object: &Object| {
+        object.view::<APIService>().is_some_and(|found| ExtensionServer::of(found).is_none())
+    };
+    let replaces_metrics = change.key.name == kinds::METRICS_API_SERVICE && change.wanted.is_some();
+    change.key.is::<APIService>()
+        && (change.wanted.is_some_and(is_local) || change.live.is_some_and(is_local) && !replaces_metrics)
 }
 
 /// Whether a write changes only what no file holds: objects that are made at run time, a status, a

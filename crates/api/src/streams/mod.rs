@@ -37,7 +37,8 @@ use super::{
     admission::{self, Attempt},
 };
 pub use proxy::connect_to_service;
-pub(super) use relay::IDLE_MAX;
+pub(super) use proxy::strip_hop_by_hop;
+pub(super) use relay::{IDLE_MAX, join};
 
 /// Whether requests for a resource are answered by a pod or a node.
 pub(super) fn is_stream(resource: &ResourceInfo) -> bool {

@@ -238,7 +238,7 @@ pub(super) async fn switched(node: &NodeName, mut answer: Response) -> Result<Up
 fn outgoing(request: Request, path: &str, host: Option<&str>) -> Result<Request, Failure> {
     let (mut parts, body) = request.into_parts();
     let upgrade = parts.headers.get(header::UPGRADE).cloned();
-    strip(&mut parts.headers);
+    strip_hop_by_hop(&mut parts.headers);
     // Credentials are for this server; a pod must not learn the caller's token.
     parts.headers.remove(header::AUTHORIZATION);
     // The links of a page are rewritten, so the page must not be compressed.
@@ -262,11 +262,12 @@ fn outgoing(request: Request, path: &str, host: Option<&str>) -> Result<Request,
 
 /// The answer for the client, without the headers for one connection only.
 fn incoming(mut answer: Response) -> Response {
-    strip(answer.headers_mut());
+    strip_hop_by_hop(answer.headers_mut());
     answer
 }
 
-fn strip(headers: &mut HeaderMap) {
+/// Removes the headers that are for one connection only.
+pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
     for name in HOP_BY_HOP {
         headers.remove(name);
     }

@@ -23,7 +23,7 @@ const CHUNK_BYTES: usize = 32 << 10;
 
 /// Joins two connections as soon as both have switched protocols, until both directions have ended;
 /// then `held` is dropped.
-pub(super) fn join(client: OnUpgrade, agent: OnUpgrade, held: StreamGuards) {
+pub(crate) fn join(client: OnUpgrade, agent: OnUpgrade, held: StreamGuards) {
     tokio::spawn(async move {
         let _held = held;
         match tokio::try_join!(client, agent) {

@@ -5,6 +5,8 @@
 
 pub mod agent_reports;
 pub mod assign;
+pub mod extension_auth;
+pub mod extension_status;
 pub mod mirror_pod;
 pub mod namesake;
 pub mod rebalance;

@@ -235,7 +235,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
     let live = view.object(key);
-    if live.is_some_and(|o| o.is_terminating() || o.annotation(AUTOUPDATE) == Some("false")) {
+    if live.is_some_and(is_left_alone) {
         return batch.into_plan(None);
     }
     let name = key.name.as_str();
@@ -253,6 +253,11 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
         }
     }
     batch.into_plan(None)
+}
+
+/// Whether changes to a built-in role or binding stay.
+pub(super) fn is_left_alone(object: &Object) -> bool {
+    object.is_terminating() || object.annotation(AUTOUPDATE) == Some("false")
 }
 
 /// Restores missing rules of a role.
@@ -290,7 +295,7 @@ fn rebind(
     }
 }
 
-fn meta(name: &str, to: &str) -> ObjectMeta {
+pub(super) fn meta(name: &str, to: &str) -> ObjectMeta {
     let mut labels = BTreeMap::from([(BOOTSTRAPPING.0.to_owned(), BOOTSTRAPPING.1.to_owned())]);
     if !to.is_empty() {
         labels.insert(format!("{AGGREGATE_TO}{to}"), "true".to_owned());

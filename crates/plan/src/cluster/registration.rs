@@ -1,5 +1,5 @@
-//! An APIService for each served group and version, which aggregators and older clients read. The
-//! servers themselves serve all of them.
+//! A local APIService for each group and version that the servers themselves serve. APIServices
+//! with a Service belong to their authors.
 
 use std::collections::BTreeSet;
 
@@ -75,8 +75,11 @@ fn plan(view: &View, at: &Key, inputs: &Inputs<'_>) -> Plan {
     let mut batch = Batch::default();
     let wanted = served(view, &at.name);
     let live = view.object(at).and_then(|o| Some((o, o.view::<APIService>()?)));
+    if live.is_some_and(|(_, service)| !is_local(service)) {
+        return Plan::default();
+    }
     let Some((group_version, Registration { managed, priorities })) = wanted else {
-        let ours = live.filter(|(o, service)| !o.is_terminating() && is_local(service));
+        let ours = live.filter(|(object, _)| !object.is_terminating());
         ours.into_iter().for_each(|(object, _)| batch.delete(object));
         return batch.into_plan(None);
     };
@@ -114,16 +117,15 @@ fn is_local(service: &APIService) -> bool {
 }
 
 fn is_available(service: &APIService) -> bool {
-    let conditions = service.status.iter().flat_map(|s| s.conditions.iter().flatten());
-    conditions.into_iter().any(|c| c.type_ == "Available" && c.status == "True")
+    kinds::api_availability(service).is_some_and(|condition| condition.status == "True")
 }
 
 fn available(now: Timestamp) -> APIServiceStatus {
     APIServiceStatus {
         conditions: Some(vec![APIServiceCondition {
-            type_: "Available".to_owned(),
+            type_: kinds::API_AVAILABLE.to_owned(),
             status: "True".to_owned(),
-            reason: Some("Local".to_owned()),
+            reason: Some(kinds::API_LOCAL.to_owned()),
             message: Some("Local APIServices are always available".to_owned()),
             last_transition_time: Some(now.to_time()),
         }]),

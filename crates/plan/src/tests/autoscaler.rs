@@ -216,3 +216,40 @@ fn metrics_of_others_are_asked_for() {
     assert_eq!(seen[0]["pods"]["current"]["averageValue"], "10");
     assert_eq!(seen[1]["external"]["current"]["averageValue"], "50");
 }
+
+#[test]
+fn a_registered_adapter_is_asked_in_place_of_prometheus() {
+    let target = json!({ "type": "AverageValue", "averageValue": "30" });
+    let object = |api_version: &str, kind: &str| {
+        json!({ "type": "Object", "object": { "metric": { "name": "hits" }, "target": target,
+            "describedObject": { "apiVersion": api_version, "kind": kind, "name": "other" } } })
+    };
+    let queue = json!({ "name": "queue?a", "selector": { "matchLabels": { "keda.sh/name": "a" } } });
+    let metrics = json!([
+        { "type": "Pods", "pods": { "metric": { "name": "requests" }, "target": target } },
+        { "type": "External", "external": { "metric": queue, "target": target } },
+        object("networking.k8s.io/v1", "Ingress"),
+        object("v1", "Namespace"),
+    ]);
+    let mut world = world(2, &json!({}), json!({ "metrics": metrics }));
+    for (group, version) in [("external", "v1beta1"), ("custom", "v1beta1"), ("custom", "v1beta2")] {
+        world.put(super::extension::registration(&format!("{group}.metrics.k8s.io"), version));
+    }
+    let queries = Vec::from_iter(queries(world.view()));
+    let custom = "/apis/custom.metrics.k8s.io/v1beta2/namespaces/default";
+    let external = "/apis/external.metrics.k8s.io/v1beta1/namespaces/default";
+    assert_eq!(
+        queries,
+        [
+            format!("{custom}/ingresses.networking.k8s.io/other/hits?metricLabelSelector="),
+            format!("{custom}/metrics/hits?metricLabelSelector="),
+            format!("{custom}/pods/*/requests?metricLabelSelector=&labelSelector=app%3Dweb"),
+            format!("{external}/queue%3Fa?labelSelector=keda.sh%2Fname%3Da"),
+        ]
+    );
+    let mut figures = Figures::default();
+    let waiting = vec![Series { pod: String::new(), milli: 100_000 }];
+    figures.answers.insert(queries[3].clone(), Ok(waiting));
+    let found = look(&mut world, &figures, &mut Memories::default());
+    assert!(found.starts_with("4 pods"), "{found}");
+}

@@ -18,6 +18,7 @@ mod disruption;
 mod drift;
 mod endpoint_slice;
 mod endpoints;
+mod extension;
 mod external_ips;
 mod failure;
 mod forecast;

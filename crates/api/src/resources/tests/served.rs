@@ -334,7 +334,7 @@ async fn what_the_cluster_keeps_for_itself_is_not_for_users_to_write() {
         "metadata": { "name": "v1.acme.example" },
         "spec": {
             "group": "acme.example", "version": "v1", "groupPriorityMinimum": 100,
-            "versionPriority": 100, "service": { "name": "acme", "namespace": "demo" },
+            "versionPriority": 100,
         },
     });
     let class = json!({
@@ -351,7 +351,7 @@ async fn what_the_cluster_keeps_for_itself_is_not_for_users_to_write() {
             ("GET", &format!("{classes}/system-node-critical"), Value::Null),
         ],
         expect![[r#"
-            403 Forbidden: apiservices.apiregistration.k8s.io "v1.acme.example" is forbidden: every API of this cluster is answered by its own servers, and they list what they serve; other servers cannot be added
+            403 Forbidden: apiservices.apiregistration.k8s.io "v1.acme.example" is forbidden: the cluster registers its own groups and those of CustomResourceDefinitions; only an APIService of another group, with spec.service, can be written
             201 PriorityClass system-node-critical
             403 Forbidden: priorityclasses.scheduling.k8s.io "system-node-critical" is forbidden: this is a system priority class and cannot be deleted
             200 PriorityClass system-node-critical

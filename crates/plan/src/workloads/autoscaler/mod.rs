@@ -6,6 +6,7 @@
 //! calculation. While an autoscaler sets the number of a workload, the workload's file does not
 //! ([0041](../../../docs/adr/0041-autoscaled-workloads.md)).
 
+mod adapter;
 mod count;
 mod pace;
 mod pause;
@@ -30,7 +31,7 @@ use model::{
 use serde_json::{Value, json};
 use state::{Command, View};
 
-pub use self::pause::{is_stopped_by_git, obeys_file, of_workload};
+pub use self::{adapter::escaped, pause::{is_stopped_by_git, obeys_file, of_workload}};
 use self::{
     count::{Aim, Count, Sample, Tolerance},
     pace::{Bounds, Memory, Step},
@@ -53,14 +54,14 @@ const TOLERANCE: f64 = 0.1;
 pub struct Figures {
     /// The resource use of nodes and their containers.
     pub nodes: BTreeMap<NodeName, NodeUsage>,
-    /// The answer of Prometheus to each of [`queries`], or the reason why there is none.
+    /// The answer to each of [`queries`], or the reason why there is none.
     pub answers: BTreeMap<String, Result<Vec<Series>, String>>,
 }
 
-/// One value of an answer of Prometheus.
+/// One value of an answer of Prometheus or of an adapter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Series {
-    /// The label `pod` of the value; empty without this label.
+    /// The pod that the value describes; empty when there is none.
     pub pod: String,
     /// The value in thousandths.
     pub milli: i64,
@@ -91,16 +92,27 @@ pub fn nodes(view: &View) -> BTreeSet<NodeName> {
     pods.filter_map(|(_, pod)| pods::node(pod).map(NodeName::new)).collect()
 }
 
-/// The queries that Prometheus has to answer for the autoscalers.
+/// The queries of the autoscalers: paths of the API for adapters ([`is_for_adapter`]), and PromQL
+/// for the metrics without an adapter.
 pub fn queries(view: &View) -> BTreeSet<String> {
     let all = view.list::<HorizontalPodAutoscaler>(None);
     let metrics = all.flat_map(|(object, scaler)| {
         scaler.spec.metrics.iter().flatten().map(move |metric| (object, metric))
     });
-    metrics.filter_map(|(object, metric)| query_of(metric, &object.key().namespace)).collect()
+    metrics.filter_map(|(object, metric)| query_of(view, object, metric)).collect()
 }
 
-fn query_of(metric: &MetricSpec, namespace: &str) -> Option<String> {
+/// Whether one of [`queries`] is for an adapter.
+pub fn is_for_adapter(query: &str) -> bool {
+    query.starts_with('/')
+}
+
+fn query_of(view: &View, scaler: &Object, metric: &MetricSpec) -> Option<String> {
+    let namespace = scaler.key().namespace.as_str();
+    let pods = || model::read(&view.object(&target(scaler)?)?.value()["spec"]["selector"]).ok();
+    if let Some(request) = adapter::request(view, metric, namespace, pods) {
+        return Some(request);
+    }
     match (&metric.pods, &metric.object, &metric.external) {
         (Some(pods), ..) => Some(query::of_pods(&pods.metric, namespace)),
         (_, Some(of), _) => Some(query::of_object(&of.metric, namespace, &of.described_object)),
@@ -503,10 +515,11 @@ impl Look<'_> {
     }
 
     fn answer(&self, metric: &MetricSpec) -> Result<&[Series], String> {
-        let query = query_of(metric, &self.object.key().namespace).unwrap_or_default();
+        let query = query_of(self.view, self.object, metric).unwrap_or_default();
         match self.figures.answers.get(&query) {
             Some(Ok(found)) if found.is_empty() => {
-                Err(format!("Prometheus has nothing of {query}"))
+                let source = if is_for_adapter(&query) { "the adapter" } else { "Prometheus" };
+                Err(format!("{source} has nothing of {query}"))
             }
             Some(Ok(found)) => Ok(found),
             Some(Err(why)) => Err(why.clone()),
