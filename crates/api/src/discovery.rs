@@ -99,7 +99,11 @@ fn resources(view: &View) -> Groups {
     let key = |group: &str, version: &str| (group.to_owned(), version.to_owned());
     for info in view.kinds().iter() {
         for (group, version, api_version) in info.group_versions() {
-            groups.entry(key(group, version)).or_default().resources.push(stored(info, api_version));
+            groups
+                .entry(key(group, version))
+                .or_default()
+                .resources
+                .push(stored(info, api_version));
         }
     }
     for of in ANSWERED {
@@ -209,7 +213,8 @@ pub(super) async fn core_version(
 
 fn listed(api: &Api, headers: &HeaderMap, group: &str, version: &str) -> Result<Response, Failure> {
     let all = resources(&api.view());
-    let Some(Version { resources: list, .. }) = all.get(&(group.to_owned(), version.to_owned())) else {
+    let Some(Version { resources: list, .. }) = all.get(&(group.to_owned(), version.to_owned()))
+    else {
         return match has_group(&api.view(), group) {
             true => Err(Failure::no_resource()),
             false => Ok(no_page()),

@@ -85,7 +85,11 @@ use tower::{Service, ServiceExt};
 
 pub use admission::webhooks;
 pub use adopt::{AdoptReport, adoptable};
-pub use aggregation::{as_aggregator, catalog::{Catalog, ResourceList}, route as extension_for};
+pub use aggregation::{
+    as_aggregator,
+    catalog::{Catalog, ResourceList},
+    route as extension_for,
+};
 pub use audit::{Audit, AuditLevel, AuditSettings, Deed};
 pub use caller::{Peer, User};
 pub use failure::{Cause, Details, Failure};

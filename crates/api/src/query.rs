@@ -65,10 +65,23 @@ impl<'a> Term<'a> {
     }
 }
 
-/// The value that a field has in every object that a field selector matches.
+/// The terms of a field selector: its parts between commas that no backslash escapes.
+pub(crate) fn terms(selector: &str) -> impl Iterator<Item = &str> {
+    let mut is_escaped = false;
+    let ends_term = move |c: char| {
+        let is_end = c == ',' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_end
+    };
+    selector.split(ends_term).filter(|term| !term.is_empty())
+}
+
+/// The value that a field has in every object that a field selector matches; `None` also for a
+/// value with escapes.
 pub(crate) fn required_value<'a>(selector: &'a str, field: &str) -> Option<&'a str> {
-    let mut terms = selector.split(',').filter_map(Term::parse);
-    terms.find(|term| term.equal && term.field == field).map(|term| term.value)
+    let mut terms = terms(selector).filter_map(Term::parse);
+    let value = terms.find(|term| term.equal && term.field == field)?.value;
+    (!value.contains('\\')).then_some(value)
 }
 
 /// The bytes of a text with `%41` replaced by `A`; an incomplete escape stays as it is.

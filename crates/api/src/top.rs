@@ -121,7 +121,8 @@ impl Selection {
     fn of(uri: &Uri) -> Result<Self, Failure> {
         let query = Query::of(uri);
         let labels = query.get("labelSelector").unwrap_or_default();
-        let labels = Selector::parse(labels).map_err(|e| Failure::bad_request(e.to_string()))?;
+        let labels =
+            kinds::parse_label_query(labels).map_err(|e| Failure::bad_request(e.to_string()))?;
         let mut fields = Vec::new();
         let terms = query.get("fieldSelector").unwrap_or_default();
         for term in terms.split(',').filter(|term| !term.is_empty()) {

@@ -110,7 +110,11 @@ fn of_api_service(registration: &APIService) -> Health {
     };
     let [reason, message] =
         [&condition.reason, &condition.message].map(|text| text.as_deref().unwrap_or_default());
-    if condition.status == "True" { Health::healthy("Available") } else { Health::fault(reason, message) }
+    if condition.status == "True" {
+        Health::healthy("Available")
+    } else {
+        Health::fault(reason, message)
+    }
 }
 
 fn of_claim(claim: &PersistentVolumeClaim) -> Health {

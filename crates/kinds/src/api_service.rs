@@ -6,7 +6,9 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{
     APIService, APIServiceSpec, APIServiceStatus,
 };
 
-use super::{Kind, field::Check, gateway::GATEWAY_GROUP, names, registry, unsupported::is_kubernetes_group};
+use super::{
+    Kind, field::Check, gateway::GATEWAY_GROUP, names, registry, unsupported::is_kubernetes_group,
+};
 
 /// The only built-in APIService that may name a Service: the manifests of metrics-server and of
 /// prometheus-adapter register it.

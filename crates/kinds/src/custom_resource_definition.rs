@@ -42,9 +42,14 @@ impl Kind for CustomResourceDefinition {
                 check.invalid("spec.group", &spec.group, text);
             }
         }
-        check.one_of("spec.scope", &spec.scope, &["Cluster", "Namespaced"]);
+        if spec.scope.is_empty() {
+            check.required("spec.scope", "");
+        } else {
+            check.one_of("spec.scope", &spec.scope, &["Cluster", "Namespaced"]);
+        }
         if spec.preserve_unknown_fields == Some(true) {
-            let text = "must be false in order to use defaults in the schema";
+            let text = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in \
+                        spec.versions[*].schema instead";
             check.invalid("spec.preserveUnknownFields", true, text);
         }
         custom::approval_problem(self, check);

@@ -130,6 +130,7 @@ pub(super) fn validate_selector_and_template(
 ) {
     let has_labels = selector.match_labels.as_ref().is_some_and(|l| !l.is_empty());
     let has_expressions = selector.match_expressions.as_ref().is_some_and(|e| !e.is_empty());
+    let errors_before = check.errors.len();
     meta::validate_selector("spec.selector", selector, check);
     let labels = template.metadata.as_ref().and_then(|m| m.labels.as_ref());
     if check.absent.contains(&SELECTOR) {
@@ -139,6 +140,11 @@ pub(super) fn validate_selector_and_template(
     } else if !has_labels && !has_expressions {
         let text = format!("empty selector is invalid for {what}");
         check.invalid("spec.selector", selector, text);
+    } else if check.errors.len() > errors_before {
+        // Kubernetes gives no second error for the other workloads.
+        if matches!(what, "deployment" | "replica set") {
+            check.invalid("spec.selector", selector, "invalid label selector");
+        }
     } else if let Ok(parsed) = Selector::from_label_selector(selector)
         && !parsed.matches(labels)
     {

@@ -55,6 +55,7 @@ mod job;
 mod job_policy;
 mod job_selector;
 pub mod json_patch;
+mod label_query;
 mod lease;
 mod limit_range;
 mod load_balancer;
@@ -123,7 +124,6 @@ pub use api_access::{
     MIRROR, MIRRORS_NAMESPACE, PARTS, give_api_access, is_part_pod, renamed_pod, unplace,
 };
 pub use api_service::{METRICS_API_SERVICE, group_priority, group_versions};
-pub use extension_server::{API_AVAILABLE, API_LOCAL, ExtensionServer, api_availability, is_extension_available};
 pub use binding::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, changes_only_binding, drop_binding, drop_claim_uid,
 };
@@ -134,6 +134,9 @@ pub use definitions::{Definitions, each_subschema};
 pub use deployment_hash::template_hash;
 pub use endpoint_slice::is_oversized_slice;
 pub use endpoints::endpoint_address;
+pub use extension_server::{
+    API_AVAILABLE, API_LOCAL, ExtensionServer, api_availability, is_extension_available,
+};
 pub use field::{FieldError, Reason};
 pub use inert::{inert_fields, mounted_volumes};
 pub use info::{KindInfo, ServedAs, Strictness};
@@ -153,6 +156,7 @@ pub use ingress_settings::{
 };
 pub use ingress_tls::{TlsFault, TlsSecret, acme_answers, tls_hosts, tls_secret, validity};
 pub use job_selector::with_own_selector;
+pub use label_query::{LabelQueryError, parse_label_query};
 pub use load_balancer::{needs_too_many_rules, requested_addresses, source_ranges};
 pub use manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values};
 pub use mutation_rules::{Merge, MutationRules};

@@ -45,7 +45,11 @@ pub(super) fn spec(spec: &mut PodSpec) {
     fill(&mut spec.dns_policy, "ClusterFirst");
     fill(&mut spec.restart_policy, "Always");
     fill(&mut spec.scheduler_name, "default-scheduler");
-    spec.termination_grace_period_seconds.get_or_insert(GRACE_SECONDS);
+    let grace = spec.termination_grace_period_seconds.get_or_insert(GRACE_SECONDS);
+    // Kubernetes counts a negative time as one second.
+    if *grace < 0 {
+        *grace = 1;
+    }
     spec.security_context.get_or_insert_default();
     spec.resources.iter_mut().for_each(resources);
     amount::round(spec.overhead.as_mut());

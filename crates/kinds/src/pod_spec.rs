@@ -226,8 +226,6 @@ fn validate_seconds(at: &str, spec: &PodSpec, check: &mut Check) {
         let text = "must be between 1 and 2147483647, inclusive";
         check.invalid(format!("{at}.activeDeadlineSeconds"), deadline, text);
     }
-    let grace = spec.termination_grace_period_seconds;
-    check.not_negative(format!("{at}.terminationGracePeriodSeconds"), grace);
 }
 
 fn validate_dns(at: &str, spec: &PodSpec, check: &mut Check) {

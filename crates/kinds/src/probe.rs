@@ -68,10 +68,11 @@ fn validate_probe(at: &str, name: &str, probe: &Probe, check: &mut Check) {
     }
     if let Some(grace) = probe.termination_grace_period_seconds {
         let field = format!("{at}.terminationGracePeriodSeconds");
+        if grace <= 0 {
+            check.invalid(&field, grace, "must be greater than 0");
+        }
         if name == "readinessProbe" {
             check.invalid(field, grace, "must not be set for readinessProbes");
-        } else if grace <= 0 {
-            check.invalid(field, grace, "must be greater than 0");
         }
     }
     let threshold = probe.success_threshold.unwrap_or(1);

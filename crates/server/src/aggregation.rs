@@ -266,7 +266,8 @@ mod tests {
     fn view(namespaces: &[&str]) -> View {
         let mut cluster = Cluster::empty();
         for name in namespaces {
-            cluster.put(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}));
+            cluster
+                .put(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}));
         }
         cluster.state.view().clone()
     }

@@ -69,7 +69,8 @@ impl ExtensionClient {
             let answer = self.send(server, api::as_aggregator(method, target)?).await?;
             let status = answer.status();
             let body = to_bytes(answer.into_body(), OWN_ANSWER_BYTES_MAX).await;
-            let body = body.map_err(|e| Failure::unavailable(format!("reading the answer: {e}")))?;
+            let body =
+                body.map_err(|e| Failure::unavailable(format!("reading the answer: {e}")))?;
             if status.is_success() { Ok(body) } else { Err(bad_status(status, &body)) }
         };
         let late = |_| Failure::timeout(format!("no answer within {OWN_REQUEST_TIME_MAX:?}"));

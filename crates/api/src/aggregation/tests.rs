@@ -117,7 +117,8 @@ async fn read(backend: &Arc<Fake>, target: &str) -> (u16, String) {
 async fn done(backend: &Arc<Fake>, method: &str, target: &str, media: &str, body: Value) -> Value {
     let media = format!("application/{media}");
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let (code, text) = send(backend, request(method, target, &[("content-type", &media)], &body)).await;
+    let (code, text) =
+        send(backend, request(method, target, &[("content-type", &media)], &body)).await;
     assert!(code < 300, "{method} {target}: {text}");
     serde_json::from_str(&text).unwrap()
 }
@@ -171,7 +172,10 @@ async fn an_extension_server_gets_the_authorized_user_and_no_header_of_the_clien
         x-remote-extra-acme.example%2fteam: a
     "#]]
     .assert_eq(&{
-        let groups = [("impersonate-group", "system:authenticated"), ("impersonate-group", "system:masters")];
+        let groups = [
+            ("impersonate-group", "system:authenticated"),
+            ("impersonate-group", "system:masters"),
+        ];
         send(&backend, request("GET", WARDLE, &[&other[..], &groups].concat(), "")).await.1
     });
 }
@@ -239,7 +243,8 @@ async fn discovery_never_waits_for_an_extension_server() {
     for path in ["/", "/apis", "/apis/wardle.example.com"] {
         assert!(read(&backend, path).await.1.contains("wardle.example.com/v1alpha1"), "{path}");
     }
-    let failed = json!({ "status": { "conditions": [{ "type": "Available", "status": "False" }] } });
+    let failed =
+        json!({ "status": { "conditions": [{ "type": "Available", "status": "False" }] } });
     done(&backend, "PATCH", &format!("{SERVICES}/{NAME}/status"), "merge-patch+json", failed).await;
     assert_eq!(discovered(&backend, "wardle.example.com").await["freshness"], "Stale");
     assert_eq!(read(&backend, WARDLE).await.0, 503);

@@ -83,7 +83,13 @@ impl DeleteOptions {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let dry_run: Vec<&str> =
             value["dryRun"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        let grace = value["gracePeriodSeconds"].as_i64();
+        let sent = &value["gracePeriodSeconds"];
+        let grace = sent.as_i64();
+        if grace.is_none() && !sent.is_null() {
+            return Err(Failure::bad_request(format!(
+                "gracePeriodSeconds: {sent} is not an integer"
+            )));
+        }
         Ok(Self {
             // Kubernetes counts a negative time as one second.
             grace_seconds: grace.map(|seconds| if seconds < 0 { 1 } else { seconds }),
@@ -125,8 +131,8 @@ fn propagation(value: &Value) -> Result<Option<Propagation>, Failure> {
         (None, None) => Ok(None),
         (Some(other), None) => {
             let text = format!(
-                "Unsupported value: {other:?}: supported values: \"Background\", \"Foreground\", \
-                 \"Orphan\""
+                "Unsupported value: {other:?}: supported values: \"Foreground\", \"Background\", \
+                 \"Orphan\", \"nil\""
             );
             Err(not_valid(field, Reason::NotSupported, text))
         }

@@ -7,7 +7,10 @@ use model::Object;
 use serde_json::Value;
 use smol_str::SmolStr;
 
-use crate::{Failure, query::Term};
+use crate::{
+    Failure,
+    query::{Term, terms},
+};
 
 /// Requirements on fields, all of which must hold.
 #[derive(Clone, Debug, Default)]
@@ -32,8 +35,7 @@ impl Fields {
         api_version: &str,
         text: &str,
     ) -> Result<Self, Failure> {
-        let parts = text.split(',').filter(|part| !part.is_empty());
-        let read = parts.map(|part| requirement(info, api_version, text, part));
+        let read = terms(text).map(|part| requirement(info, api_version, text, part));
         let at =
             (!info.is_shown_as_stored(api_version)).then(|| (info.clone(), api_version.into()));
         Ok(Self { requirements: read.collect::<Result<_, _>>()?, at })
@@ -99,12 +101,35 @@ fn requirement(
             false => "\"metadata.name\"",
         };
         let text = match own.is_empty() {
+            _ if info.resource() == "jobs.batch" => {
+                format!("field label {field:?} not supported for Job")
+            }
             true => format!("{field:?} is not a known field selector: only {known}"),
             false => format!("field label not supported: {field}"),
         };
         return Err(Failure::bad_request(text));
     }
-    Ok(Requirement { field: field.to_owned(), value: value.to_owned(), equal })
+    Ok(Requirement { field: field.to_owned(), value: unescaped(value)?, equal })
+}
+
+/// A value without the backslashes before `\`, `,` and `=`.
+fn unescaped(value: &str) -> Result<String, Failure> {
+    let invalid = |why: String| Failure::bad_request(format!("invalid field selector: {why}"));
+    let (mut plain, mut chars) = (String::new(), value.chars());
+    while let Some(found) = chars.next() {
+        plain.push(match found {
+            '=' => return Err(invalid(format!("unescaped character in value: {}", b'='))),
+            '\\' => match chars.next() {
+                Some(escaped @ ('\\' | ',' | '=')) => escaped,
+                other => {
+                    let other = String::from_iter(other);
+                    return Err(invalid(format!("invalid escape sequence: \\{other}")));
+                }
+            },
+            other => other,
+        });
+    }
+    Ok(plain)
 }
 
 /// The value of a field, as text.

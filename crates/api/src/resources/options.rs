@@ -69,7 +69,8 @@ impl Filter {
     pub(super) fn of(ask: &Ask) -> Result<Self, Failure> {
         let query = &ask.query;
         let labels = query.get("labelSelector").unwrap_or_default();
-        let labels = Selector::parse(labels).map_err(|e| Failure::bad_request(e.to_string()))?;
+        let labels =
+            kinds::parse_label_query(labels).map_err(|e| Failure::bad_request(e.to_string()))?;
         let fields = query.field_selector();
         let fields = Fields::parse(&ask.info, &ask.api_version, fields)?;
         Ok(Self { labels, fields })

@@ -292,6 +292,7 @@ async fn evict(api: &Api, ask: &Ask) -> Result<Response, Failure> {
         _ => "policy/v1",
     };
     body::typed_as(&mut value, version, "Eviction")?;
+    write::set_namespace(ask, &mut value)?;
     let name = value["metadata"]["name"].as_str().unwrap_or_default();
     if name != ask.resource.name {
         let text = "name in URL does not match name in Eviction object";

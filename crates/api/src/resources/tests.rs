@@ -5,6 +5,7 @@ mod custom;
 mod documents;
 mod going;
 mod lists;
+mod mistakes;
 mod patches;
 mod running;
 mod sockets;

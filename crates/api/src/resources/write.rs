@@ -131,7 +131,7 @@ fn as_before(object: &Object, live: Option<&Object>) -> Object {
 }
 
 /// Puts the namespace of the path into a value, and refuses a value with another namespace.
-fn set_namespace(ask: &Ask, value: &mut Value) -> Result<(), Failure> {
+pub(super) fn set_namespace(ask: &Ask, value: &mut Value) -> Result<(), Failure> {
     if !value["metadata"].is_object() {
         value["metadata"] = serde_json::json!({});
     }
@@ -443,6 +443,9 @@ pub(super) async fn replaced(
         // A patched value always has a version: that of the live object, unless the patch names
         // another version, which is compared in each attempt.
         let named = checked_version(ask, live, &value)? && ask.verb != "patch";
+        if ask.resource.subresource.is_empty() {
+            keeps_alive(ask, live, &value)?;
+        }
         let result = replace_once(api, ask, options, part, &view, live, value).await;
         match result {
             Err(failure)
@@ -461,7 +464,7 @@ pub(super) fn checked_version(ask: &Ask, live: &Object, value: &Value) -> Result
     let uid = value["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty());
     if let Some(uid) = uid.filter(|uid| *uid != live.uid()) {
         if ask.verb == "patch" {
-            return Err(immutable_uid(&ask.info, name, uid));
+            return Err(immutable(&ask.info, name, "uid", &uid.into()));
         }
         let why = format!(
             "Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
@@ -485,11 +488,21 @@ pub(super) fn checked_version(ask: &Ask, live: &Object, value: &Value) -> Result
     }
 }
 
-fn immutable_uid(info: &KindInfo, name: &str, uid: &str) -> Failure {
+/// Refuses an update that would begin the deletion of an object.
+fn keeps_alive(ask: &Ask, live: &Object, value: &Value) -> Result<(), Failure> {
+    let fields = ["deletionTimestamp", "deletionGracePeriodSeconds"].into_iter();
+    let mut set =
+        fields.filter(|field| !live.is_terminating() && !value["metadata"][field].is_null());
+    set.next().map_or(Ok(()), |field| {
+        Err(immutable(&ask.info, &ask.resource.name, field, &value["metadata"][field]))
+    })
+}
+
+fn immutable(info: &KindInfo, name: &str, field: &str, value: &Value) -> Failure {
     let error = FieldError {
-        field: "metadata.uid".to_owned(),
+        field: format!("metadata.{field}"),
         reason: Reason::Invalid,
-        detail: format!("Invalid value: {uid:?}: field is immutable"),
+        detail: format!("Invalid value: {value}: field is immutable"),
     };
     Failure::not_valid((&info.kind, &info.group), name, &[error])
 }

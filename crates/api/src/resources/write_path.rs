@@ -145,7 +145,8 @@ fn is_local_api(change: &Change<'_>) -> bool {
     };
     let replaces_metrics = change.key.name == kinds::METRICS_API_SERVICE && change.wanted.is_some();
     change.key.is::<APIService>()
-        && (change.wanted.is_some_and(is_local) || change.live.is_some_and(is_local) && !replaces_metrics)
+        && (change.wanted.is_some_and(is_local)
+            || change.live.is_some_and(is_local) && !replaces_metrics)
 }
 
 /// Whether a write changes only what no file holds: objects that are made at run time, a status, a

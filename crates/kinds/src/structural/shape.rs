@@ -51,8 +51,15 @@ fn level(map: &Map<String, Value>, position: SchemaPosition, at: &str, check: &m
         check.required(format!("{at}.items"), "must be specified");
     }
     if map.contains_key("properties") && map.contains_key("additionalProperties") {
-        let text = "must not be used together with properties";
+        let text = "additionalProperties and properties are mutual exclusive";
         check.forbidden(format!("{at}.additionalProperties"), text);
+    }
+    // Only a warning, because stored definitions and their commits must stay valid.
+    if map.get("pattern").and_then(Value::as_str).is_some_and(|text| !is_expression(text)) {
+        check.warn(
+            format!("{at}.pattern"),
+            "is not a valid regular expression, and is not enforced",
+        );
     }
     list_keys(map, at, check);
     default_fits(map, at, check);
@@ -100,7 +107,7 @@ fn list_keys(map: &Map<String, Value>, at: &str, check: &mut Check) {
     let field = format!("{at}.x-kubernetes-list-map-keys");
     if let Some(list) = list {
         let field = format!("{at}.x-kubernetes-list-type");
-        check.one_of(field, list, &["atomic", "map", "set"]);
+        check.one_of(field, list, &["atomic", "set", "map"]);
     }
     match (list, keys) {
         (Some("map"), None) => {
@@ -140,6 +147,12 @@ fn default_fits(map: &Map<String, Value>, at: &str, check: &mut Check) {
     if !gone.is_empty() {
         check.invalid(field, default, "must not have unknown fields");
     }
+}
+
+/// Whether a pattern parses. It is not compiled, which would take long for a large definition.
+fn is_expression(pattern: &str) -> bool {
+    let compiled = regex::RegexBuilder::new(pattern).size_limit(0).build();
+    !matches!(compiled, Err(regex::Error::Syntax(_)))
 }
 
 fn flag_of(map: &Map<String, Value>, word: &str) -> bool {

@@ -39,7 +39,8 @@ pub fn obstacle(view: &View, server: &ExtensionServer) -> Option<Outage> {
     let outage = |reason, message| Some(Outage { reason, message });
     if server.is_shadowed(view.kinds()) {
         let ExtensionServer { group, version, .. } = server;
-        let text = format!("a CustomResourceDefinition serves {group}/{version}: remove one of both");
+        let text =
+            format!("a CustomResourceDefinition serves {group}/{version}: remove one of both");
         return outage("DefinitionConflict", text);
     }
     let name = format!("service/{} in {:?}", server.service, server.namespace);
@@ -69,7 +70,8 @@ fn service_of(slice: &EndpointSlice) -> Option<&String> {
 }
 
 fn is_ready(slice: &EndpointSlice, port: &str) -> bool {
-    let (mut ports, mut endpoints) = (slice.ports.iter().flatten(), slice.endpoints.iter().flatten());
+    let (mut ports, mut endpoints) =
+        (slice.ports.iter().flatten(), slice.endpoints.iter().flatten());
     ports.any(|found| found.name.as_deref().unwrap_or_default() == port)
         && endpoints.any(|found| found.conditions.as_ref().and_then(|c| c.ready) != Some(false))
 }

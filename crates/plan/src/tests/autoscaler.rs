@@ -224,7 +224,8 @@ fn a_registered_adapter_is_asked_in_place_of_prometheus() {
         json!({ "type": "Object", "object": { "metric": { "name": "hits" }, "target": target,
             "describedObject": { "apiVersion": api_version, "kind": kind, "name": "other" } } })
     };
-    let queue = json!({ "name": "queue?a", "selector": { "matchLabels": { "keda.sh/name": "a" } } });
+    let queue =
+        json!({ "name": "queue?a", "selector": { "matchLabels": { "keda.sh/name": "a" } } });
     let metrics = json!([
         { "type": "Pods", "pods": { "metric": { "name": "requests" }, "target": target } },
         { "type": "External", "external": { "metric": queue, "target": target } },
@@ -232,7 +233,8 @@ fn a_registered_adapter_is_asked_in_place_of_prometheus() {
         object("v1", "Namespace"),
     ]);
     let mut world = world(2, &json!({}), json!({ "metrics": metrics }));
-    for (group, version) in [("external", "v1beta1"), ("custom", "v1beta1"), ("custom", "v1beta2")] {
+    for (group, version) in [("external", "v1beta1"), ("custom", "v1beta1"), ("custom", "v1beta2")]
+    {
         world.put(super::extension::registration(&format!("{group}.metrics.k8s.io"), version));
     }
     let queries = Vec::from_iter(queries(world.view()));

@@ -52,7 +52,8 @@ fn the_reason_names_what_is_missing_behind_an_api_service() {
             "ports": [{ "name": "https", "port": 8443 }],
         })
     };
-    let reason = |world: &World| extension_status::obstacle(world.view(), &server).map(|o| o.reason);
+    let reason =
+        |world: &World| extension_status::obstacle(world.view(), &server).map(|o| o.reason);
     assert_eq!(reason(&world), Some("ServiceNotFound"));
     for (object, expected) in [
         (service(80), Some("ServicePortError")),

@@ -63,7 +63,7 @@ async fn what_an_object_owns_goes_the_way_that_is_asked_for() {
         ],
         expect![[r#"
             422 Invalid: DeleteOptions.meta.k8s.io "" is invalid: propagationPolicy: Invalid value: "Orphan": orphanDependents and deletionPropagation cannot be both set
-            422 Invalid: DeleteOptions.meta.k8s.io "" is invalid: propagationPolicy: Unsupported value: "Odd": supported values: "Background", "Foreground", "Orphan"
+            422 Invalid: DeleteOptions.meta.k8s.io "" is invalid: propagationPolicy: Unsupported value: "Odd": supported values: "Foreground", "Background", "Orphan", "nil"
             409 Conflict: Operation cannot be fulfilled on ConfigMap "a": the UID in the precondition (u) does not match the UID in record (d8d499b6-7df2-4a77-9638-1e3bf5976af7). The object might have been deleted and then recreated
             400 BadRequest: no kind "Pod" is registered for the options of a deletion
         "#]],

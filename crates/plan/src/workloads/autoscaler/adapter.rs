@@ -29,7 +29,10 @@ pub(super) fn request(
     let rest = match (&metric.pods, &metric.object, &metric.external) {
         (Some(source), ..) => {
             let selector = selector(pods().as_ref());
-            format!("pods/*/{}&labelSelector={selector}", named(&source.metric, "metricLabelSelector"))
+            format!(
+                "pods/*/{}&labelSelector={selector}",
+                named(&source.metric, "metricLabelSelector")
+            )
         }
         (_, Some(source), _) => {
             let object = described(view, &source.described_object);
@@ -61,7 +64,8 @@ fn named(metric: &MetricIdentifier, parameter: &str) -> String {
 /// A selector as the value of a query parameter.
 fn selector(selector: Option<&LabelSelector>) -> String {
     let Some(selector) = selector else { return String::new() };
-    let labels = selector.match_labels.iter().flatten().map(|(key, value)| format!("{key}={value}"));
+    let labels =
+        selector.match_labels.iter().flatten().map(|(key, value)| format!("{key}={value}"));
     let rules = selector.match_expressions.iter().flatten().map(|rule| {
         let (key, values) = (&rule.key, rule.values.as_deref().unwrap_or_default().join(","));
         match rule.operator.as_str() {
@@ -77,6 +81,7 @@ fn selector(selector: Option<&LabelSelector>) -> String {
 /// Percent-encodes a text for a part of a URL.
 pub fn escaped(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let one = |byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
+    let one =
+        |byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
     text.bytes().map(one).collect()
 }

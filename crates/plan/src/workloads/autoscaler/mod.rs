@@ -31,7 +31,10 @@ use model::{
 use serde_json::{Value, json};
 use state::{Command, View};
 
-pub use self::{adapter::escaped, pause::{is_stopped_by_git, obeys_file, of_workload}};
+pub use self::{
+    adapter::escaped,
+    pause::{is_stopped_by_git, obeys_file, of_workload},
+};
 use self::{
     count::{Aim, Count, Sample, Tolerance},
     pace::{Bounds, Memory, Step},
