@@ -263,8 +263,8 @@ fn an_agent_that_dies_half_way_leaves_nothing_behind() {
     let rules = run(w.inside(1, &["iptables-save", "-t", "nat"]));
     let to_pods = |rule: &str| rule.contains("--to-destination 10.244.");
     assert!(
-        // Port 53 leads to the name server of the node.
-        !rules.lines().any(|rule| to_pods(rule) && !rule.contains("--dport 53 ")),
+        // The name server of the node has an address in the range of pods.
+        !rules.lines().any(|rule| to_pods(rule) && !rule.ends_with(":9353")),
         "no rule sends to a pod that is gone: {rules}"
     );
 }

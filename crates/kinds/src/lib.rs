@@ -30,6 +30,7 @@ mod deployment;
 mod deployment_hash;
 mod device;
 mod disruption_budget;
+mod dns_service;
 mod endpoint_slice;
 mod endpoints;
 mod environment;
@@ -132,6 +133,7 @@ pub use cron_job::is_run_of;
 pub use custom::{CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup};
 pub use definitions::{Definitions, each_subschema};
 pub use deployment_hash::template_hash;
+pub use dns_service::{DNS_LISTEN_PORT, DNS_SERVICE, DNS_SERVICE_LABEL, is_built_in_dns};
 pub use endpoint_slice::is_oversized_slice;
 pub use endpoints::endpoint_address;
 pub use extension_server::{

@@ -180,7 +180,9 @@ impl Kind for Service {
         let (Some(before), Some(after)) = (&live.spec, &self.spec) else { return };
         let keeps = |s: &ServiceSpec| kind_of(s) != "ExternalName";
         let had_ip = before.cluster_ip.as_deref().is_some_and(|ip| !ip.is_empty());
-        if keeps(before) && keeps(after) && had_ip && before.cluster_ip != after.cluster_ip {
+        // A user's own `kube-dns` replaces the built-in one, whatever its address is.
+        let is_fixed = had_ip && !crate::dns_service::is_built_in_dns(live);
+        if keeps(before) && keeps(after) && is_fixed && before.cluster_ip != after.cluster_ip {
             let value = after.cluster_ips.clone().unwrap_or_default();
             check.invalid("spec.clusterIPs[0]", value, "may not change once set");
         }

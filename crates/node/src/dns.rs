@@ -42,7 +42,7 @@ pub const DNS_PORT: u16 = 53;
 
 /// The port at which the node's name server listens. The rules of the node lead port 53 of the
 /// pods' gateway to it, so that a name server of the machine's owner can have port 53.
-pub const LISTEN_PORT: u16 = 9353;
+pub const LISTEN_PORT: u16 = kinds::DNS_LISTEN_PORT;
 
 /// The address of every pod's second resolver. The rules of the node lead it to the name server of
 /// another node. It is link-local, so it belongs to no range of the cluster or of its network.

@@ -177,6 +177,7 @@ pub const CONTROLLERS: &[Controller] = &[
     cluster::namespace::CONTROLLER,
     cluster::times::CONTROLLER,
     network::api_service::CONTROLLER,
+    network::dns_service::CONTROLLER,
     network::service_range::CONTROLLER,
     cluster::definition::CONTROLLER,
     cluster::rbac::CONTROLLER,

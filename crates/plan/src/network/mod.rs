@@ -7,6 +7,7 @@
 
 pub mod acme;
 pub(super) mod api_service;
+pub(super) mod dns_service;
 pub(super) mod endpoint_mirror;
 pub(super) mod endpoint_slice;
 pub(super) mod endpoints;

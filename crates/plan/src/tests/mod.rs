@@ -15,6 +15,7 @@ mod daemon_set;
 mod deletion;
 mod deployment;
 mod disruption;
+mod dns_service;
 mod drift;
 mod endpoint_slice;
 mod endpoints;
