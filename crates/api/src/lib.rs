@@ -503,4 +503,6 @@ async fn shared(State(api): State<Api>, request: Request, next: Next) -> Respons
 #[cfg(test)]
 mod fuzz;
 #[cfg(test)]
+mod team_tests;
+#[cfg(test)]
 mod tests;

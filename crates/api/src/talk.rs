@@ -16,15 +16,16 @@ use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kinds::KindInfo;
 use model::{CommitId, CommitName, Key, NodeName, Object};
 use report::{
-    BranchLine, ClaimLine, ClusterStatus, CommitLine, EventLine, NodeReport, ObjectFile, Overview,
-    PlanReport, RebalanceReport, SecurityLine, Target, TreeReport, WaitOutcome, WaitReport,
-    WhyStep,
+    BranchLine, ClaimLine, ClusterStatus, CommitLine, EventLine, LogFacts, NodeReport, ObjectFile,
+    Overview, PlanReport, RebalanceReport, SecurityLine, Target, TreeReport, WaitOutcome,
+    WaitReport, WhyStep,
 };
 use serde::{Deserialize, Serialize};
 use state::{MAIN_SOURCE, View};
 
 use super::{
-    Api, Failure, Peer,
+    Api, Failure, Peer, ResourceInfo, User,
+    authz::{self, Action},
     changes::changes,
     gzip,
     streams::log::{self, LogRequest},
@@ -119,7 +120,15 @@ pub(super) fn routes() -> Router<Api> {
         .layer(middleware::from_fn(gzip::verbs))
 }
 
-async fn status(State(api): State<Api>) -> Json<ClusterStatus> {
+/// The status of the cluster; with a namespace, only the state of the newest commit and the faults
+/// in that namespace.
+async fn status(State(api): State<Api>, Query(query): Query<ListQuery>) -> Json<ClusterStatus> {
+    if let Some(namespace) = query.namespace {
+        let whole = report::status(&api.view(), LogFacts::default()).at(api.backend.now());
+        let ClusterStatus { commit, state, mut unhealthy, revision, .. } = whole;
+        unhealthy.retain(|line| line.namespace == namespace);
+        return Json(ClusterStatus { commit, state, unhealthy, revision, ..Default::default() });
+    }
     let log = api.backend.servers().await;
     Json(report::status(&api.view(), log).at(api.backend.now()))
 }
@@ -427,9 +436,11 @@ struct WhyQuery {
 
 async fn why(
     State(api): State<Api>,
+    Extension(user): Extension<User>,
     Query(query): Query<WhyQuery>,
 ) -> Result<Json<Vec<WhyStep>>, Failure> {
     let view = api.view();
+    may_explain(&view, &user, &query)?;
     let object = find(&view, &query.object, &query.namespace)?;
     if let Some(to) = &query.to {
         let namespace = query.to_namespace.as_deref().unwrap_or(&query.namespace);
@@ -446,9 +457,44 @@ async fn why(
     steps.map(Json).ok_or_else(|| Failure::not_found(format!("{} not found", object.key())))
 }
 
-/// Finds the object that a user names. The kind can be the singular, the plural or a short name, in
-/// upper or lower case.
+/// Refuses a user without a rule for the path who may not read the objects of a question.
+fn may_explain(view: &View, user: &User, query: &WhyQuery) -> Result<(), Failure> {
+    let target = authz::Target::Path("/mainstay/v1/why");
+    if authz::may(view, &Action { user, verb: "get", target }) {
+        return Ok(());
+    }
+    let to_namespace = query.to_namespace.as_ref().unwrap_or(&query.namespace);
+    let to = query.to.as_ref().map(|to| (to, to_namespace));
+    for (text, namespace) in std::iter::once((&query.object, &query.namespace)).chain(to) {
+        let (info, key) = named(view, text, namespace)?;
+        let demand = |verb, group: &str, resource: &str, name: &str| {
+            let resource = ResourceInfo {
+                group: group.to_owned(),
+                resource: resource.to_owned(),
+                namespace: key.namespace.to_string(),
+                name: name.to_owned(),
+                ..ResourceInfo::default()
+            };
+            authz::demand(view, user, verb, &resource)
+        };
+        demand("get", &info.group, &info.plural, &key.name)?;
+        demand("list", "", "pods", "")?;
+        if to.is_some() {
+            demand("list", "networking.k8s.io", "networkpolicies", "")?;
+        }
+    }
+    Ok(())
+}
+
+/// Finds the object that a user names.
 pub(super) fn find<'a>(view: &'a View, text: &str, namespace: &str) -> Result<&'a Object, Failure> {
+    let (_, key) = named(view, text, namespace)?;
+    view.object(&key).ok_or_else(|| Failure::not_found(format!("{key} not found")))
+}
+
+/// The kind and the key that a user names. The kind can be the singular, the plural or a short
+/// name, in upper or lower case.
+fn named<'a>(view: &'a View, text: &str, namespace: &str) -> Result<(&'a KindInfo, Key), Failure> {
     let form = || {
         let text =
             format!("{text:?} does not name an object: write it as deployment/web or pod/web-1");
@@ -468,8 +514,7 @@ pub(super) fn find<'a>(view: &'a View, text: &str, namespace: &str) -> Result<&'
         Failure::bad_request(text)
     })?;
     let namespace = if info.namespaced { namespace } else { "" };
-    let key = Key::new(info.group_kind(), namespace, name);
-    view.object(&key).ok_or_else(|| Failure::not_found(format!("{key} not found")))
+    Ok((info, Key::new(info.group_kind(), namespace, name)))
 }
 
 /// The kind, the namespace and the name of the wanted objects; all objects when they are absent.

@@ -10,6 +10,7 @@ mod escalation;
 mod node;
 #[cfg(test)]
 mod tests;
+mod verbs;
 
 use axum::{
     extract::Request,
@@ -146,7 +147,10 @@ pub(super) fn judge(
         let text =
             format!("forbidden: User {:?} cannot {} path {:?}", user.name, info.verb, info.path);
         let no = || Failure::forbidden(text).with(Details::default());
-        return if is_open(&info.path) || may(view, &action) { Ok(()) } else { Err(no()) };
+        let is_allowed = is_open(&info.path)
+            || may(view, &action)
+            || verbs::allows(view, user, info, &Query::parse(query));
+        return if is_allowed { Ok(()) } else { Err(no()) };
     };
     let query = Query::parse(query);
     let resource = requested(raw, info.verb, &query)?;
