@@ -163,7 +163,9 @@ pub use load_balancer::{needs_too_many_rules, requested_addresses, source_ranges
 pub use manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values};
 pub use mutation_rules::{Merge, MutationRules};
 pub use node::{REACH_CONDITION, REACHES_DIRECTLY};
-pub use order::{Apply, HOOK_SCOPE, Hook, HookPhase, Order, OrderFault, order, order_faults};
+pub use order::{
+    Apply, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, order, order_faults,
+};
 pub use own::{
     API_VERSION, Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState,
     CommitStatus, CommitTimings, Freeze, FreezeSpec, GROUP, GitReference, GitSource,

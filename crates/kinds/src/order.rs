@@ -15,6 +15,9 @@ const HOOK_DELETES: [&str; 2] =
     ["mainstay.io/hook-delete-policy", "argocd.argoproj.io/hook-delete-policy"];
 /// The annotation that limits a hook to its namespace, with the value `Namespace`.
 pub const HOOK_SCOPE: &str = "mainstay.io/hook-scope";
+/// The annotation that keeps the wave and the dependencies of an object from holding up other
+/// namespaces, with the value `Namespace`.
+pub const ORDER_SCOPE: &str = "mainstay.io/order-scope";
 const HELM_POLICY: &str = "helm.sh/resource-policy";
 const HELM_HOOK: &str = "helm.sh/hook";
 const HELM_WEIGHT: &str = "helm.sh/hook-weight";
@@ -103,6 +106,8 @@ pub struct Order {
     pub wave: i32,
     /// The objects, in any source, that must be healthy first.
     pub after: Vec<Key>,
+    /// Whether `wave` and `after` hold up nothing in other namespaces.
+    pub is_namespaced: bool,
     /// Whether the object stays when its file is deleted.
     pub keep: bool,
     /// The condition for writing the object.
@@ -169,6 +174,11 @@ fn read(object: &Object) -> (Order, Vec<OrderFault>) {
                 ),
             }
         }
+    }
+    match object.annotation(ORDER_SCOPE) {
+        None | Some("Source") => {}
+        Some("Namespace") => order.is_namespaced = true,
+        Some(other) => fault(ORDER_SCOPE, format!("{other:?}: write Source or Namespace")),
     }
     for (name, text) in annotations(HOOKS) {
         match (text.trim(), HookPhase::parse(text.trim())) {
@@ -296,7 +306,7 @@ mod tests {
             "metadata": { "name": "c", "namespace": "default", "annotations": annotations },
         }))
         .unwrap();
-        let Order { wave, after, keep, apply, hook } = order(&object);
+        let Order { wave, after, keep, apply, hook, .. } = order(&object);
         let after: Vec<String> = after.iter().map(ToString::to_string).collect();
         let mut text = format!("wave {wave}, after {after:?}, keep {keep}, {apply:?}\n");
         if let Some(Hook { phase, delete_succeeded, delete_failed, .. }) = hook {

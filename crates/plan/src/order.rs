@@ -56,7 +56,11 @@ pub(super) fn hold(view: &View, object: &Object) -> Option<String> {
         return None;
     }
     let earlier = chain(view, origin, own.wave > 0).filter(|(_, wave)| *wave < own.wave);
-    let missing = earlier.filter(|(other, _)| !is_current(view, other));
+    let counts = |other: &Key| {
+        other.namespace == key.namespace
+            || !view.object(other).is_some_and(|object| order(object).is_namespaced)
+    };
+    let missing = earlier.filter(|(other, _)| !is_current(view, other) && counts(other));
     let (other, wave) = missing.min_by_key(|(other, wave)| (*wave, *other))?;
     Some(format!("waits for {other} of wave {wave}"))
 }
@@ -286,7 +290,8 @@ pub(super) fn problems(
     for (key, step) in &steps {
         let nowhere = |other: &&Key| {
             let gone = view.origin_in(source, other).is_some();
-            !manifests.contains(other) && (gone || view.object(other).is_none())
+            let is_exempt = step.order.is_namespaced && other.namespace != key.namespace;
+            !is_exempt && !manifests.contains(other) && (gone || view.object(other).is_none())
         };
         problems.extend(step.order.after.iter().filter(nowhere).map(|other| {
             problem(step, format!("{key} waits for {other}, which does not exist: add it"))

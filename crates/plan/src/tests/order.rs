@@ -1,5 +1,7 @@
 //! The order in which the objects of a commit start.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::{
     apps::v1::{Deployment, ReplicaSet},
     core::v1::Pod,
@@ -7,9 +9,12 @@ use k8s_openapi::api::{
 use kinds::Commit;
 use model::Key;
 use serde_json::{Value, json};
-use state::{Command, Op};
+use state::{Command, MAIN_SOURCE, Op};
 
-use super::world::{World, deployment, pod};
+use super::{
+    guest,
+    world::{World, deployment, pod},
+};
 
 fn ordered(mut object: Value, annotations: &[(&str, &str)]) -> Value {
     for (name, text) in annotations {
@@ -185,4 +190,37 @@ fn a_commit_says_how_it_stands() {
     world.settle();
     let says = conditions(world.get_commit('b'));
     assert_eq!(says, "Ready=False Superseded, Stalled=True Superseded");
+}
+
+#[test]
+fn a_wave_with_the_scope_of_its_namespace_delays_no_other_namespace() {
+    let started_with = |scope: &str| {
+        let mut world = World::new();
+        world.node("a", "8", "8Gi");
+        let first = ordered(wave("first", "x", "-1"), &[(kinds::ORDER_SCOPE, scope)]);
+        let bank =
+            json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "bank" } });
+        let mut foreign = deployment("foreign", 1, "x", json!({}));
+        foreign["metadata"]["namespace"] = "bank".into();
+        world.commit('a', vec![bank, first, foreign, deployment("own", 1, "x", json!({}))], None);
+        world.settle();
+        BTreeSet::from_iter(started(&world, "x"))
+    };
+    assert_eq!(Vec::from_iter(started_with("Source")), ["first"]);
+    assert_eq!(Vec::from_iter(started_with("Namespace")), ["first", "foreign"]);
+}
+
+/// Otherwise one namespace could keep every other from deleting an object.
+#[test]
+fn a_dependency_with_the_scope_of_its_namespace_may_be_missing_in_another() {
+    let problems = |scope: &str, namespace: &str| {
+        let other = format!("apps/namespaces/{namespace}/Deployment/db");
+        let annotations = [("mainstay.io/depends-on", &*other), (kinds::ORDER_SCOPE, scope)];
+        let web = ordered(deployment("web", 1, "x", json!({})), &annotations).to_string();
+        let world = World::new();
+        guest::problems(&guest::candidate(&world, MAIN_SOURCE, 'a', &[("web.yaml", &web)]))
+    };
+    assert_eq!(problems("Namespace", "bank"), "");
+    assert!(problems("Namespace", "default").contains("which does not exist"));
+    assert!(problems("Source", "bank").contains("which does not exist"));
 }

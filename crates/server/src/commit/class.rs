@@ -1,10 +1,11 @@
-//! Sorts writes into those that may share a commit, and limits the hooks that they create.
+//! Sorts writes into those that may share a commit, and limits the order that they set.
 
 use api::WriteRequest;
-use kinds::{Freeze, HOOK_SCOPE};
+use kinds::{Freeze, HOOK_SCOPE, ORDER_SCOPE};
 use lead::WriteKind;
 use model::Object;
 use plan::delivery::purpose::Operation;
+use serde_json::Value;
 
 /// The operation that a write performs, if it is an operational write. Helm's writes are a part of
 /// a release, whatever they change.
@@ -37,13 +38,20 @@ pub(super) fn may_share_commit(one: &WriteRequest, other: &WriteRequest) -> bool
         && (kind(one), is_from_helm(one)) == (kind(other), is_from_helm(other))
 }
 
-/// Limits a hook that is written through the API to its namespace: the right to write there must
-/// not delay or fail the rollouts of other namespaces.
-pub(super) fn with_hook_scope(mut request: WriteRequest) -> WriteRequest {
-    let is_hook =
-        |value: &_| Object::from_value(value).is_ok_and(|o| kinds::order(&o).hook.is_some());
-    if let Some(after) = request.after.as_mut().filter(|after| is_hook(after)) {
+/// Limits a hook, a wave or a dependency that is written through the API to its namespace: the
+/// right to write there must not delay or fail the rollouts of other namespaces. A wave or a
+/// dependency that was pushed keeps its scope until a write changes it.
+pub(super) fn with_scopes(mut request: WriteRequest) -> WriteRequest {
+    let order = |value: &Value| Object::from_value(value).map(|o| kinds::order(&o)).ok();
+    let old = request.before.as_ref().and_then(order).unwrap_or_default();
+    let Some(after) = request.after.as_mut() else { return request };
+    let new = order(after).unwrap_or_default();
+    let is_changed = (new.wave, &new.after) != (old.wave, &old.after);
+    if new.hook.is_some() {
         after["metadata"]["annotations"][HOOK_SCOPE] = "Namespace".into();
+    }
+    if new.is_ordered() && (is_changed || old.is_namespaced) {
+        after["metadata"]["annotations"][ORDER_SCOPE] = "Namespace".into();
     }
     request
 }

@@ -63,7 +63,7 @@ impl Importer {
     /// one commit of all waiting writes of its author.
     pub(super) async fn commit(&self, request: WriteRequest) -> Answer {
         self.may_write()?;
-        let (number, mut answered) = self.writes.join(class::with_hook_scope(request))?;
+        let (number, mut answered) = self.writes.join(class::with_scopes(request))?;
         let wait = Duration::from_secs(WAIT_SECONDS_MAX);
         tokio::select! {
             biased;
@@ -128,7 +128,7 @@ impl Importer {
     /// The changes that a write would make to its files, at the running commit.
     pub(super) async fn draft(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         self.may_write()?;
-        let (view, request) = (self.store.view(), class::with_hook_scope(request));
+        let (view, request) = (self.store.view(), class::with_scopes(request));
         let base = Writer::new(self.tip().await?, class::kind(&request)).base(&view)?;
         let drafted = move |ground: &Ground<'_>| {
             let gathered = gather(ground, &[request]);

@@ -430,3 +430,24 @@ fn a_write_to_an_object_of_a_remote_base_becomes_a_patch() {
     let files: Vec<&String> = gone.changes.keys().filter(|path| path.contains("://")).collect();
     assert!(files.is_empty(), "{files:?}");
 }
+
+#[test]
+fn a_wave_or_dependency_that_a_write_sets_is_limited_to_its_namespace() {
+    use serde_json::json;
+
+    let is_limited = |before: Value, after: Value| {
+        let annotated = |annotations: Value| {
+            let mut value = settings("a", json!({}));
+            value["metadata"]["annotations"] = annotations;
+            Some(value)
+        };
+        let scoped = super::class::with_scopes(request("a", annotated(before), annotated(after)));
+        scoped.after.unwrap()["metadata"]["annotations"][kinds::ORDER_SCOPE] == "Namespace"
+    };
+    let wave = |number: &str| json!({ "mainstay.io/wave": number });
+    let scoped = |scope: &str| json!({ "mainstay.io/wave": "-1", kinds::ORDER_SCOPE: scope });
+    assert!(is_limited(json!({}), wave("-1")) && is_limited(wave("1"), scoped("Source")));
+    assert!(is_limited(json!({}), json!({ "mainstay.io/depends-on": "/namespaces/a/Pod/b" })));
+    assert!(is_limited(scoped("Namespace"), wave("-1")), "only a push removes the scope");
+    assert!(!is_limited(wave("-1"), wave("-1")) && !is_limited(json!({}), json!({})));
+}
