@@ -127,6 +127,12 @@ impl Budget {
         [self.others, self.own].into_iter().sum()
     }
 
+    /// The steps of this kustomization.
+    #[cfg(test)]
+    pub(super) fn steps(&self) -> usize {
+        self.own.steps
+    }
+
     /// Whether a limit is exceeded. The result may then depend on the other kustomizations, so it
     /// must not be cached.
     pub fn is_exceeded(&self) -> bool {

@@ -15,6 +15,7 @@ use super::{
     file::{Kustomization, NAMES},
     folders::{inside, join, resolve},
     generate::{self, Behavior, GeneratedKind},
+    name_index::NameIndex,
     patch, references, remote, replace,
     resource::{FilePosition, Resource, Source, append},
     specs::{self, Spec},
@@ -647,13 +648,20 @@ impl<'f> Build<'f> {
             }
             Transformer::Patch(one) => {
                 let patch = patch(self, &one.path, &one.patch)?;
+                let set = &mut NameIndex::new(set);
                 patch::apply(set, &patch, one.target.as_ref(), one.options, &mut self.budget)
             }
             Transformer::JsonPatch(one) => {
                 let patch = patch(self, &one.path, &one.patch)?;
-                patch::json_only(set, &patch, one.target.as_ref(), &mut self.budget)
+                patch::json_only(
+                    &mut NameIndex::new(set),
+                    &patch,
+                    one.target.as_ref(),
+                    &mut self.budget,
+                )
             }
             Transformer::MergePatches(all) => {
+                let set = &mut NameIndex::new(set);
                 let texts = [("", all.patches.as_str())].into_iter();
                 let paths = all.paths.iter().map(|path| (path.as_str(), ""));
                 for (path, text) in paths.chain(texts.filter(|(_, text)| !text.is_empty())) {
@@ -742,6 +750,7 @@ impl<'f> Build<'f> {
 
     /// `patchesStrategicMerge`: each entry is a path, or the patch itself.
     fn merge_patches(&mut self, folder: &str, file: &Kustomization, set: &mut Vec<Resource>) {
+        let set = &mut NameIndex::new(set);
         for (field, text) in file.list::<String>("patchesStrategicMerge", &mut self.problems) {
             let itself = yaml::documents(text.as_bytes());
             let is_patch = itself.is_ok_and(|all| all.iter().any(Value::is_object));
@@ -757,6 +766,7 @@ impl<'f> Build<'f> {
     }
 
     fn patches(&mut self, folder: &str, file: &Kustomization, set: &mut Vec<Resource>) {
+        let set = &mut NameIndex::new(set);
         for (field, entry) in file.list::<Patch>("patches", &mut self.problems) {
             let done =
                 self.load(folder, file, &field, (&entry.path, &entry.patch)).and_then(|patch| {
@@ -775,7 +785,8 @@ impl<'f> Build<'f> {
         }
     }
 
-    fn json_patches(&mut self, folder: &str, file: &Kustomization, set: &mut [Resource]) {
+    fn json_patches(&mut self, folder: &str, file: &Kustomization, set: &mut Vec<Resource>) {
+        let set = &mut NameIndex::new(set);
         for (field, entry) in file.list::<Patch>("patchesJson6902", &mut self.problems) {
             let done =
                 self.load(folder, file, &field, (&entry.path, &entry.patch)).and_then(|patch| {

@@ -10,12 +10,14 @@
 
 mod budget;
 mod build;
+mod expression;
 mod fields;
 mod file;
 mod folders;
 mod generate;
 mod layout;
 mod merge;
+mod name_index;
 mod patch;
 mod paths;
 mod references;

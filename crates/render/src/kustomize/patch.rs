@@ -9,9 +9,10 @@ use super::{
     budget::{Budget, Size},
     fields::{PatchOptions, Target},
     merge,
+    name_index::{NameFilter, NameIndex},
     paths::{bounded, depth},
     resource::{FilePosition, Resource},
-    select::Matcher,
+    select::{Matcher, name_filter},
 };
 
 /// The two forms of a patch.
@@ -46,19 +47,19 @@ impl Patch {
 
 impl Patch {
     /// Whether every object that the patch refers to exists.
-    pub(super) fn finds_all(&self, set: &[Resource]) -> bool {
+    pub(super) fn finds_all(&self, set: &mut NameIndex<'_>) -> bool {
         let Self::Merge(patches) = self else { return true };
-        let is_there = |patch: &Resource| {
+        patches.iter().all(|patch| {
             let id = patch.id();
-            set.iter().any(|one| one.has_id(&id))
-        };
-        patches.iter().all(is_there)
+            let candidates = set.candidates(NameFilter::Exact(&id.name));
+            candidates.into_iter().any(|position| set.get(position).has_id(&id))
+        })
     }
 }
 
 /// Applies a patch to its targets.
 pub(super) fn apply(
-    set: &mut Vec<Resource>,
+    set: &mut NameIndex<'_>,
     patch: &Patch,
     target: Option<&Target>,
     options: PatchOptions,
@@ -69,22 +70,19 @@ pub(super) fn apply(
                                        changes"
             .to_owned()),
         (Patch::Json(operations), Some(target)) => {
-            budget.work(set.len())?;
-            let matcher = Matcher::new(target)?;
-            for resource in set.iter_mut().filter(|resource| matcher.matches(resource)) {
-                resource.remember();
-                json(resource, operations, budget)?;
-            }
-            Ok(())
+            select(set, target, budget)?.into_iter().try_for_each(|position| {
+                set.change(position, |resource| {
+                    resource.remember();
+                    json(resource, operations, budget)
+                })
+            })
         }
         (Patch::Merge(patches), Some(target)) => {
             let [patch] = patches.as_slice() else {
                 return Err("with a target there is one patch to an entry: divide it".to_owned());
             };
-            budget.work(set.len())?;
-            let matcher = Matcher::new(target)?;
-            let meant = |resource: &Resource| matcher.matches(resource);
-            merge_into(set, patch, options, &meant, budget)
+            let positions = select(set, target, budget)?;
+            merge_into(set, &positions, patch, options, budget)
         }
         (Patch::Merge(patches), None) => {
             patches.iter().try_for_each(|patch| merge_one(set, patch, options, budget))
@@ -92,36 +90,49 @@ pub(super) fn apply(
     }
 }
 
+/// The positions of the objects that a target selects.
+fn select(
+    set: &mut NameIndex<'_>,
+    target: &Target,
+    budget: &mut Budget,
+) -> Result<Vec<usize>, String> {
+    let mut positions = set.candidates(name_filter(target));
+    budget.work(positions.len())?;
+    let matcher = Matcher::new(target, budget)?;
+    positions.retain(|position| matcher.matches(set.get(*position)));
+    Ok(positions)
+}
+
 /// Applies a patch to the single object that it identifies.
 fn merge_one(
-    set: &mut Vec<Resource>,
+    set: &mut NameIndex<'_>,
     patch: &Resource,
     options: PatchOptions,
     budget: &mut Budget,
 ) -> Result<(), String> {
-    budget.work(set.len())?;
     let wanted = patch.id();
-    let is_meant = |resource: &Resource| resource.has_id(&wanted);
-    match set.iter().filter(|resource| is_meant(resource)).count() {
+    let mut positions = set.candidates(NameFilter::Exact(&wanted.name));
+    budget.work(positions.len())?;
+    positions.retain(|position| set.get(*position).has_id(&wanted));
+    match positions.len() {
         0 => Err(format!(
             "there is no {} of {:?} to patch: kind, apiVersion, name and namespace must be those \
              of the object",
             patch.shown(),
             patch.api_version()
         )),
-        1 => merge_into(set, patch, options, &is_meant, budget),
+        1 => merge_into(set, &positions, patch, options, budget),
         n => Err(format!("there are {n} of {}: add a target", patch.shown())),
     }
 }
 
 fn merge_into(
-    set: &mut Vec<Resource>,
+    set: &mut NameIndex<'_>,
+    positions: &[usize],
     patch: &Resource,
     options: PatchOptions,
-    is_meant: &dyn Fn(&Resource) -> bool,
     budget: &mut Budget,
 ) -> Result<(), String> {
-    let mut wrong = None;
     let patch_size = Size::of(&patch.value);
     let mut merge = |resource: &mut Resource| -> Result<bool, String> {
         let before = Size::of(&resource.value);
@@ -131,15 +142,13 @@ fn merge_into(
         budget.change(before, Size::of(&resource.value))?;
         Ok(stays)
     };
-    set.retain_mut(|resource| {
-        wrong.is_some()
-            || !is_meant(resource)
-            || merge(resource).unwrap_or_else(|message| {
-                wrong = Some(format!("{}: {message}", resource.shown()));
-                true
-            })
-    });
-    wrong.map_or(Ok(()), Err)
+    for &position in positions {
+        let stays = set.change(position, &mut merge);
+        if !stays.map_err(|message| format!("{}: {message}", set.get(position).shown()))? {
+            set.delete(position);
+        }
+    }
+    Ok(())
 }
 
 /// Merges a patch into one object; `false` when the patch deletes it.
@@ -171,7 +180,7 @@ fn merge_object(
 
 /// Applies a patch of `patchesJson6902`.
 pub(super) fn json_only(
-    set: &mut [Resource],
+    set: &mut NameIndex<'_>,
     patch: &Patch,
     target: Option<&Target>,
     budget: &mut Budget,
@@ -182,10 +191,8 @@ pub(super) fn json_only(
     let Some(target) = target.filter(|target| !target.name.is_empty()) else {
         return Err("the target needs a name".to_owned());
     };
-    budget.work(set.len())?;
-    let matcher = Matcher::new(target)?;
-    let mut meant = set.iter_mut().filter(|resource| matcher.matches(resource));
-    meant.try_for_each(|resource| json(resource, operations, budget))
+    let mut positions = select(set, target, budget)?.into_iter();
+    positions.try_for_each(|at| set.change(at, |resource| json(resource, operations, budget)))
 }
 
 fn json(resource: &mut Resource, operations: &[Value], budget: &mut Budget) -> Result<(), String> {

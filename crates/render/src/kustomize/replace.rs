@@ -1,10 +1,13 @@
 //! Replacements: copies a value of one object into other objects.
 
+use std::collections::BTreeMap;
+
 use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::{
     budget::{Budget, Size},
+    expression,
     fields::{From, ReplaceOptions, Replacement, To},
     paths,
     resource::{Gvk, Resource},
@@ -18,6 +21,9 @@ const NAME: &str = "metadata.name";
 /// Most bytes of a value that is copied, 1 MiB: an object cannot be larger, and a value that is
 /// added to itself again and again would double each time.
 const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// Most compiled conditions that one target keeps for its next object.
+const EXPRESSIONS_KEPT_MAX: usize = 16;
 
 /// Applies one replacement.
 pub(super) fn apply(
@@ -164,6 +170,7 @@ fn put(
         .collect::<Result<_, _>>()?;
     let name = [NAME.to_owned()];
     let fields = if target.field_paths.is_empty() { &name[..] } else { &target.field_paths };
+    let mut expressions = BTreeMap::new();
     for resource in set.iter_mut() {
         let ids = resource.ids();
         let is_meant = marks.match_all(resource) && ids.iter().any(|id| exact.selects(id));
@@ -176,7 +183,7 @@ fn put(
         }
         let shown = resource.shown();
         for field in fields {
-            put_field(&mut resource.value, value, field, &target.options, budget)
+            put_field(&mut resource.value, value, field, &target.options, &mut expressions, budget)
                 .map_err(|message| format!("{shown}: {message}"))?;
         }
     }
@@ -188,6 +195,7 @@ fn put_field(
     value: &Value,
     field: &str,
     options: &ReplaceOptions,
+    expressions: &mut BTreeMap<String, Regex>,
     budget: &mut Budget,
 ) -> Result<(), String> {
     budget.work(Size::of(object).values)?;
@@ -196,7 +204,7 @@ fn put_field(
         Value::Array(_) => Value::Array(Vec::new()),
         _ => Value::Null,
     });
-    let mut walk = Walk { made, value, options, budget };
+    let mut walk = Walk { made, value, options, expressions, budget };
     let parts = parts(field);
     paths::bounded(parts.len())?;
     let times = walk.value(object, &parts, false)?;
@@ -212,6 +220,8 @@ struct Walk<'a> {
     made: Option<Value>,
     value: &'a Value,
     options: &'a ReplaceOptions,
+    /// The compiled conditions by their text.
+    expressions: &'a mut BTreeMap<String, Regex>,
     budget: &'a mut Budget,
 }
 
@@ -284,6 +294,18 @@ impl Walk<'_> {
         }
     }
 
+    fn expression(&mut self, pattern: &str) -> Result<Regex, String> {
+        if let Some(regex) = self.expressions.get(pattern) {
+            return Ok(regex.clone());
+        }
+        let regex = expression::compile(pattern, self.budget)?;
+        let regex = regex.ok_or_else(|| format!("{pattern:?} is not a regular expression"))?;
+        if self.expressions.len() < EXPRESSIONS_KEPT_MAX {
+            self.expressions.insert(pattern.to_owned(), regex.clone());
+        }
+        Ok(regex)
+    }
+
     fn matching(
         &mut self,
         here: &mut Value,
@@ -295,8 +317,7 @@ impl Walk<'_> {
         let Value::Array(items) = here else {
             return Err(format!("there is no list where [{key}={pattern}] is looked for"));
         };
-        let regex = Regex::new(pattern);
-        let regex = regex.map_err(|_| format!("{pattern:?} is not a regular expression"))?;
+        let regex = self.expression(pattern)?;
         let fits = |item: &Value| {
             let found = if key.is_empty() { Some(item) } else { item.get(key) };
             found.and_then(scalar).is_some_and(|text| regex.is_match(&text))

@@ -5,19 +5,37 @@ use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::{
+    budget::Budget,
+    expression::{self, is_literal},
     fields::Target,
+    name_index::NameFilter,
     resource::{Gvk, Id, Resource},
 };
 
 /// A compiled [`Target`] of a patch: its texts are regular expressions that must match a whole
 /// name.
 pub(super) struct Matcher {
-    group: Option<Regex>,
-    version: Option<Regex>,
-    kind: Option<Regex>,
-    name: Option<Regex>,
-    namespace: Option<Regex>,
+    group: Option<Pattern>,
+    version: Option<Pattern>,
+    kind: Option<Pattern>,
+    name: Option<Pattern>,
+    namespace: Option<Pattern>,
     marks: Marks,
+}
+
+/// A condition on a whole text.
+enum Pattern {
+    Literal(String),
+    Expression(Regex),
+}
+
+impl Pattern {
+    fn is_match(&self, text: &str) -> bool {
+        match self {
+            Self::Literal(literal) => literal == text,
+            Self::Expression(regex) => regex.is_match(text),
+        }
+    }
 }
 
 /// Conditions on labels and annotations.
@@ -27,21 +45,21 @@ pub(super) struct Marks {
 }
 
 impl Matcher {
-    pub(super) fn new(target: &Target) -> Result<Self, String> {
+    pub(super) fn new(target: &Target, budget: &mut Budget) -> Result<Self, String> {
         Ok(Self {
-            group: whole(&target.group)?,
-            version: whole(&target.version)?,
-            kind: whole(&target.kind)?,
-            name: whole(&target.name)?,
-            namespace: whole(&target.namespace)?,
+            group: whole(&target.group, budget)?,
+            version: whole(&target.version, budget)?,
+            kind: whole(&target.kind, budget)?,
+            name: whole(&target.name, budget)?,
+            namespace: whole(&target.namespace, budget)?,
             marks: Marks::new(target)?,
         })
     }
 
     /// Whether an object is selected, by its original name or its present one.
     pub(super) fn matches(&self, resource: &Resource) -> bool {
-        let fits = |wanted: &Option<Regex>, texts: &[&str]| {
-            wanted.as_ref().is_none_or(|regex| texts.iter().any(|text| regex.is_match(text)))
+        let fits = |wanted: &Option<Pattern>, texts: &[&str]| {
+            wanted.as_ref().is_none_or(|pattern| texts.iter().any(|text| pattern.is_match(text)))
         };
         // Most objects fail these two conditions, which need no allocation.
         if !fits(&self.name, &[resource.first_name(), resource.name()])
@@ -57,12 +75,23 @@ impl Matcher {
     }
 }
 
-fn whole(pattern: &str) -> Result<Option<Regex>, String> {
-    if pattern.is_empty() {
-        return Ok(None);
+fn whole(pattern: &str, budget: &mut Budget) -> Result<Option<Pattern>, String> {
+    if is_literal(pattern) {
+        return Ok((!pattern.is_empty()).then(|| Pattern::Literal(pattern.to_owned())));
     }
-    let regex = Regex::new(&format!("^(?:{pattern})$"));
-    regex.map(Some).map_err(|_| format!("{pattern:?} is not a regular expression"))
+    match expression::compile(&format!("^(?:{pattern})$"), budget)? {
+        Some(regex) => Ok(Some(Pattern::Expression(regex))),
+        None => Err(format!("{pattern:?} is not a regular expression")),
+    }
+}
+
+/// A filter that every name passes which the target selects. A dot matches any character.
+pub(super) fn name_filter(target: &Target) -> NameFilter<'_> {
+    match target.name.split_once('.') {
+        _ if !target.name.split('.').all(is_literal) => NameFilter::Prefix(""),
+        Some((prefix, _)) => NameFilter::Prefix(prefix),
+        None => NameFilter::Exact(&target.name),
+    }
 }
 
 impl Marks {

@@ -410,3 +410,75 @@ fn a_value_is_counted_for_each_field_before_it_is_written() {
         assert!(problems[0].message.contains("grow by more than"), "{problems:?}");
     }
 }
+
+/// Renders a kustomization over ConfigMaps called `m0`, `m1` and so on.
+fn over_maps(count: usize, fields: &str, budget: &mut Budget) -> build::Output {
+    let map = |i: usize| MAP.replace(": a}", &format!(": m{i}}}"));
+    let maps = (0..count).map(map).collect::<Vec<_>>().join("---\n");
+    let top = format!("resources: [all.yaml]\n{fields}");
+    let files = [("all.yaml", maps.as_bytes()), ("kustomization.yaml", top.as_bytes())];
+    build::build(&mut MemoryFiles::from_iter(files), "", budget)
+}
+
+fn json_patch(name: &str, operation: &str) -> String {
+    format!("- {{target: {{kind: ConfigMap, name: '{name}'}}, patch: '[{operation}]'}}\n")
+}
+
+const ADD_DATA: &str = "{op: add, path: /data, value: {a: b}}";
+
+#[test]
+fn a_patch_for_every_tenth_object_takes_linear_work() {
+    let steps = |count: usize| {
+        let patch = |i: usize| json_patch(&format!("m{i}"), ADD_DATA);
+        let patches: String = (0..count).step_by(10).map(patch).collect();
+        let mut budget = Budget::default();
+        let output = over_maps(count, &format!("patches:\n{patches}"), &mut budget);
+        assert_eq!(output.problems, []);
+        let patched = output.set.iter().filter(|resource| resource.value["data"]["a"] == "b");
+        assert_eq!((output.set.len(), patched.count()), (count, count / 10));
+        budget.steps()
+    };
+    let (small, large) = (steps(1_000), steps(10_000));
+    assert!(large < 11 * small, "{small} and {large} steps");
+}
+
+#[test]
+fn later_patches_find_renamed_objects_and_not_deleted_ones() {
+    let delete =
+        "- patch: '{apiVersion: v1, kind: ConfigMap, metadata: {name: m1}, $patch: delete}'\n";
+    let patches = [
+        json_patch("absent", ADD_DATA),
+        delete.to_owned(),
+        json_patch("m1", "{op: remove, path: /absent}"),
+        json_patch("m2", "{op: replace, path: /metadata/name, value: new-name}"),
+        json_patch("new.name", ADD_DATA),
+        json_patch("m2", "{op: add, path: /data/first, value: name}"),
+        json_patch("x|m3", ADD_DATA),
+    ];
+    let output = over_maps(4, &format!("patches:\n{}", patches.concat()), &mut Budget::default());
+    assert_eq!(output.problems, []);
+    let found = output.set.iter().map(|one| format!("{} {}", one.name(), one.value["data"]));
+    let expected = ["m0 null", r#"new-name {"a":"b","first":"name"}"#, r#"m3 {"a":"b"}"#];
+    assert_eq!(found.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn regular_expressions_are_charged_by_their_size() {
+    let source = "source: {name: m0}";
+    let list = json_patch("m0", "{op: add, path: /list, value: [{name: a}]}");
+    for field in [
+        format!("patches:\n{}", json_patch("PATTERN", ADD_DATA)),
+        "images: [{name: 'PATTERN', newTag: '2'}]".to_owned(),
+        format!(
+            "patches:\n{list}replacements: [{{{source}, targets: [{{select: {{name: m0}}, \
+             fieldPaths: ['list.[name=a|PATTERN].name']}}]}}]"
+        ),
+    ] {
+        let steps = |pattern: &str| {
+            let mut budget = Budget::default();
+            assert_eq!(over_maps(1, &field.replace("PATTERN", pattern), &mut budget).problems, []);
+            budget.steps()
+        };
+        assert!(steps("a+") < 5_000 && steps(r"\w{20}") > 200_000, "{field}");
+    }
+}

@@ -7,7 +7,9 @@ use model::{GroupKind, Key, Problem};
 use serde_json::{Map, Value};
 
 use super::{
-    Files, PathContent, build,
+    Files, PathContent,
+    budget::Budget,
+    build,
     fields::{Label, Patch, Target, Texts},
     file::Kustomization,
     folders::resolve,
@@ -176,7 +178,7 @@ impl Stage {
         let all = yaml::documents(&bytes).ok()?;
         let is_json = all.iter().any(Value::is_array);
         let documents: Vec<usize> = match &patch.target {
-            Some(target) => Matcher::new(target)
+            Some(target) => Matcher::new(target, &mut Budget::default())
                 .is_ok_and(|matcher| matcher.matches(&self.resource))
                 .then(|| (0..all.len()).collect())?,
             None => (0..all.len()).filter(|at| self.is_named(&all[*at])).collect(),

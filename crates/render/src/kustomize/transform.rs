@@ -1,10 +1,10 @@
 //! Changes a kustomization's objects: namespaces, names, labels, annotations, images and counts.
 
-use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::{
     budget::{Budget, Size},
+    expression,
     fields::{Image, Label, Replica, Texts},
     paths::{Leaf, visit},
     resource::{Gvk, Resource},
@@ -203,7 +203,7 @@ pub(super) fn image(
         return Err(text.to_owned());
     }
     let pattern = format!("^{}(:[a-zA-Z0-9_.{{}}-]*)?(@sha256:[a-zA-Z0-9_.{{}}-]*)?$", image.name);
-    let Ok(pattern) = Regex::new(&pattern) else {
+    let Some(pattern) = expression::compile(&pattern, budget)? else {
         return Err(format!("{:?} is not the name of an image", image.name));
     };
     // Nothing is changed once the budget is used up, which is reported below.
