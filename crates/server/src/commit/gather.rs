@@ -27,6 +27,9 @@ use super::{
 };
 use crate::{rendered_commit::RenderedCommit, rendered_kustomizations, sealed::shown};
 
+/// The error of a write that was abandoned at the deadline of its commit.
+const OUT_OF_TIME: &str = "your writes before it took too long";
+
 /// The commit and the view that writes are based on.
 pub(crate) struct Ground<'a> {
     pub(crate) reader: &'a git::Reader,
@@ -89,13 +92,28 @@ pub(super) struct CommitDraft {
 
 /// Combines writes of one author, based on the same commit.
 pub(super) fn gather(ground: &Ground<'_>, requests: &[WriteRequest]) -> CommitDraft {
+    gather_until(ground, requests, || false)
+}
+
+/// As [`gather`], but once `is_late`, the writes after the first are refused without any work.
+pub(super) fn gather_until(
+    ground: &Ground<'_>,
+    requests: &[WriteRequest],
+    is_late: impl Fn() -> bool,
+) -> CommitDraft {
     let mut draft = Draft::on(ground);
-    let outcome = |request| match draft.add(request) {
-        Ok(()) => WriteOutcome::Made,
-        Err(_) if !draft.lines.is_empty() => WriteOutcome::Later,
-        Err(why) => WriteOutcome::Refused(why),
-    };
-    let outcomes = requests.iter().map(outcome).collect();
+    let mut outcomes = Vec::new();
+    for request in requests {
+        if !outcomes.is_empty() && is_late() {
+            outcomes.push(WriteOutcome::Refused(CommitFailure::not_now(OUT_OF_TIME)));
+            continue;
+        }
+        outcomes.push(match draft.add(request) {
+            Ok(()) => WriteOutcome::Made,
+            Err(_) if !draft.lines.is_empty() => WriteOutcome::Later,
+            Err(why) => WriteOutcome::Refused(why),
+        });
+    }
     let message = words::message(&draft.lines, draft.now.manifests.is_empty());
     CommitDraft { outcomes, changes: draft.now.files, message }
 }

@@ -26,11 +26,11 @@ use tokio::{
         MutexGuard,
         oneshot::{self, error::TryRecvError},
     },
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use self::{
-    gather::{CommitDraft, WriteOutcome, gather},
+    gather::{CommitDraft, WriteOutcome, gather, gather_until},
     queue::Answer,
 };
 use super::{clock, export, import::Importer, import_error::Error, repository::SourceRepository};
@@ -45,6 +45,10 @@ pub(super) use self::{
 /// Seconds that a write waits for earlier writes: half of the time that a request may take, so that
 /// the client still gets the reason.
 const WAIT_SECONDS_MAX: u64 = 30;
+
+/// Time after which no further write is added to a commit, so that the writes of other authors get
+/// their turn before [`WAIT_SECONDS_MAX`].
+const GATHER_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The id that Git uses in place of a missing commit.
 const NO_COMMIT: &str = "0000000000000000000000000000000000000000";
@@ -178,7 +182,10 @@ impl Importer {
         outcomes: &Mutex<Vec<WriteOutcome>>,
     ) -> Result<Option<LocalCommit>, CommitFailure> {
         let stored = self.in_repository(&view, move |repository| {
-            let mut draft = repository.on_ground(parent.as_ref(), |g| gather(g, &requests))?;
+            let start = Instant::now();
+            let is_late = || start.elapsed() > GATHER_TIME_MAX;
+            let mut draft =
+                repository.on_ground(parent.as_ref(), |g| gather_until(g, &requests, is_late))?;
             let each = std::mem::take(&mut draft.outcomes);
             let first = requests.first().filter(|_| each.contains(&WriteOutcome::Made));
             let commit =

@@ -72,9 +72,10 @@ impl Queue {
     }
 
     /// Takes the writes for the next commit: the first waiting write, and the later writes that may
-    /// share its commit.
+    /// share its commit. A write whose request has ended is abandoned.
     pub(super) fn take(&self) -> Vec<Waiting> {
         let mut inner = self.lock();
+        inner.waiting.retain(|waiting| !waiting.answer.is_closed());
         let Some(first) = inner.waiting.pop_front() else { return Vec::new() };
         let mut taken = vec![first];
         let all = std::mem::take(&mut inner.waiting);
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn writes_of_one_author_are_taken_together_in_their_order() {
         let queue = Queue::default();
-        let numbers: Vec<u64> = [
+        let (numbers, _answers): (Vec<u64>, Vec<_>) = [
             ("ConfigMap/shop/a", "ada"),
             ("ConfigMap/shop/b", "bob"),
             ("ConfigMap/shop/c", "ada"),
@@ -131,8 +132,8 @@ mod tests {
             ("ConfigMap/shop/e", "bob"),
         ]
         .into_iter()
-        .map(|(key, author)| queue.join(request(key, author)).unwrap().0)
-        .collect();
+        .map(|(key, author)| queue.join(request(key, author)).unwrap())
+        .unzip();
         assert!(queue.leave(numbers[4]), "whoever waits too long goes");
         assert!(!queue.leave(numbers[4]));
         let mut taken = queue.take();
@@ -143,10 +144,18 @@ mod tests {
         assert_eq!(names(&queue.take()), ["b", "e"]);
         assert_eq!(names(&queue.take()), ["f"]);
         assert!(queue.take().is_empty());
-        for _ in 0..WAITING_MAX {
-            queue.join(request("ConfigMap/shop/a", "ada")).unwrap();
-        }
+        let join = |_| queue.join(request("ConfigMap/shop/a", "ada")).unwrap();
+        let _waiting: Vec<_> = (0..WAITING_MAX).map(join).collect();
         assert!(queue.join(request("ConfigMap/shop/a", "ada")).is_err());
         assert_eq!(queue.take().len(), GATHERED_MAX);
+    }
+
+    #[test]
+    fn a_write_whose_request_has_ended_is_not_made() {
+        let queue = Queue::default();
+        drop(queue.join(request("ConfigMap/shop/a", "ada")).unwrap());
+        let _waiting = queue.join(request("ConfigMap/shop/b", "bob")).unwrap();
+        assert_eq!(names(&queue.take()), ["b"]);
+        assert!(queue.take().is_empty());
     }
 }

@@ -224,6 +224,11 @@ fn writes_that_wait_become_one_commit_and_each_has_its_own_answer() {
     "#]]
     .assert_eq(&made.message.render());
 
+    // After the deadline only the first write is made, and the others leave no trace.
+    let late = super::gather::gather_until(&ground, &requests, || true);
+    assert_eq!((&late.outcomes[0], late.changes.len()), (&Made, 1));
+    assert!(late.outcomes[1..].iter().all(|outcome| matches!(outcome, WriteOutcome::Refused(_))));
+
     // A postponed write is judged in the next round, where it comes first: no other write can cause
     // its refusal.
     let alone = gather(&ground, &[stale, again]);
