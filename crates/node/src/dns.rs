@@ -409,7 +409,8 @@ impl Entry {
         let mut answers = vec![];
         for (port, target, addresses) in found {
             let host = |ip: &IpAddr| Record { name: target.clone(), data: Data::Address(*ip) };
-            let new = !additionals.iter().any(|record| record.name == target);
+            // The ports of one host follow each other.
+            let new = additionals.last().is_none_or(|record| record.name != target);
             additionals.extend(addresses.iter().filter(|_| new).map(host));
             let data = Data::Srv { port, target, weight };
             answers.push(Record { name: name.into(), data });
