@@ -1,12 +1,18 @@
 //! The time until a write through the API to an object that Git owns is admitted, against a `git
-//! push` of the same change. Run with `cargo bench -- write`.
+//! push` of the same change. Also the processor time for committing a large
+//! CustomResourceDefinition. Run with `cargo bench -- write`.
 
 use std::{path::Path, process::Command, time::Instant};
+
+use serde_json::{Map, Value, json};
 
 use crate::common::{self, Result, http::Client};
 
 /// Pairs of a write and a push, after a first pair that is not measured.
 const PAIRS: usize = 30;
+
+/// Definitions of 300 KB that are committed.
+const DEFINITIONS: usize = 5;
 
 pub(crate) fn run() -> Result<()> {
     common::title("write: a change through the API to what Git owns, to admitted");
@@ -20,6 +26,25 @@ fn manifest(word: &str) -> String {
         "# What the shop reads.\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings, \
          namespace: default}}\ndata:\n  word: {word}   # changes\n"
     )
+}
+
+/// A CustomResourceDefinition of 300 KB.
+fn definition(number: usize) -> Value {
+    let object =
+        |properties: Map<String, Value>| json!({ "type": "object", "properties": properties });
+    let text = json!({ "type": "string", "description": "Describes a field. ".repeat(8) });
+    let group = object((0..40).map(|i| (format!("field{i}"), text.clone())).collect());
+    let spec = object((0..38).map(|i| (format!("group{i}"), group.clone())).collect());
+    let schema = json!({ "openAPIV3Schema": { "type": "object", "properties": { "spec": spec } } });
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": { "name": format!("things.g{number}.example.org") },
+        "spec": {
+            "group": format!("g{number}.example.org"), "scope": "Namespaced",
+            "names": { "kind": "Thing", "plural": "things" },
+            "versions": [{ "name": "v1", "served": true, "storage": true, "schema": schema }],
+        },
+    })
 }
 
 async fn measure(dir: &Path) -> Result<()> {
@@ -40,7 +65,7 @@ async fn measure(dir: &Path) -> Result<()> {
     let (mut ours, mut theirs) = (vec![], vec![]);
     for round in 0..=PAIRS {
         let word = format!("round-{round}");
-        let body = serde_json::json!({
+        let body = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "data": { "word": word },
             "metadata": { "name": "settings", "namespace": "default" },
         });
@@ -66,6 +91,18 @@ async fn measure(dir: &Path) -> Result<()> {
     let file_text = common::git(&repository, &["show", "main:apps/settings.yaml"])?;
     assert_eq!(file_text, manifest(&format!("round-{PAIRS}")).trim_end());
     common::compare(("write through the API", &ours), ("git push", &theirs), 3.0);
+    let mut times = Vec::new();
+    for number in 0..DEFINITIONS {
+        let body = serde_json::to_vec(&definition(number))?;
+        common::settle(&server).await?;
+        let before = common::cpu_ms();
+        let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+        connection.send_json("POST", path, &body).await?;
+        times.push(common::cpu_ms() - before);
+    }
+    let ms = common::median(&times);
+    let result = if ms < 500.0 { "reached" } else { "NOT reached" };
+    eprintln!("a definition of 300 KB: {ms:.0} ms of processor time (under 500: {result})");
     server.stop().await;
     Ok(())
 }

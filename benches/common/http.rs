@@ -95,8 +95,18 @@ impl Connection {
 
     /// Sends a JSON body and returns the body of the answer: both have a length.
     pub(crate) async fn put(&mut self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
+        self.send_json("PUT", path, body).await
+    }
+
+    /// As [`put`](Self::put), with any method.
+    pub(crate) async fn send_json(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>> {
         let mut text = format!(
-            "PUT {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+            "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
              content-length: {}\r\n\r\n",
             body.len()
         )
@@ -107,10 +117,10 @@ impl Connection {
         let length = head.lines().find_map(|l| l.strip_prefix("content-length: ")).unwrap_or("0");
         let length: usize = length.trim().parse()?;
         let body = self.exactly(length).await?;
-        match head.starts_with("http/1.1 200") {
-            true => Ok(body),
-            false => Err(format!("{head}{}", String::from_utf8_lossy(&body)).into()),
+        if !["http/1.1 200", "http/1.1 201"].iter().any(|status| head.starts_with(status)) {
+            return Err(format!("{head}{}", String::from_utf8_lossy(&body)).into());
         }
+        Ok(body)
     }
 
     /// Reads exactly `count` bytes.
