@@ -1,21 +1,25 @@
-//! Feeds damaged input to the decoders of streams and of selectors. The tests for the decoders of
-//! bodies, patches and tokens are in `api`. `MAINSTAY_FUZZ_SECONDS=60` runs longer.
+//! Feeds damaged input to the public parsers and expanders; those of streams and selectors are in
+//! this file. Private ones have a module `fuzz` in their crate: bodies and patches in `api`, the
+//! PROXY protocol in `ingress`, DNS in `agent`. `tests/run fuzz 10m` runs all of them longer.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
 
+mod caps;
 mod engine;
+mod environment;
+mod expressions;
+mod ingresses;
+mod manifests;
 
-use engine::feed;
-use mainstay::{
-    model::{Labels, Quantity, Selector},
-    node::streams::{
-        Sizes,
-        channels::{Commands, Packing, Ports},
-        multiplex::{Frames, Source},
-        spdy::{Decoder, Encoder, Event},
-    },
-    render::{FileObject, render_file},
-    seal::Keyring,
+use engine::{feed, texts};
+use model::{Labels, Quantity, Selector};
+use node::streams::{
+    Sizes,
+    channels::{Commands, Packing, Ports},
+    multiplex::{Frames, Source},
+    spdy::{Decoder, Encoder, Event},
 };
+use render::{FileObject, render_file};
+use seal::Keyring;
 use serde_json::Value;
 
 /// The frames of moby/spdystream for an exec: its streams, input, and the end of the input; then a
@@ -35,10 +39,6 @@ const SPDY: [&str; 9] = [
 fn bytes(hex: &str) -> Vec<u8> {
     let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     (0..hex.len()).step_by(2).map(byte).collect()
-}
-
-fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
-    texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
 #[test]

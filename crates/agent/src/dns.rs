@@ -7,6 +7,8 @@
 mod answer;
 mod context;
 mod forward;
+#[cfg(test)]
+mod fuzz;
 mod recent;
 mod reply;
 mod resolver;

@@ -1,5 +1,5 @@
 //! Feeds broken bytes to every decoder of requests: bodies, patches, tokens, paths, queries and
-//! headers. `MAINSTAY_FUZZ_SECONDS=60 cargo test --lib api::fuzz` takes longer.
+//! headers. `tests/run fuzz 10m` takes longer.
 #![allow(clippy::disallowed_methods, reason = "a test of a shell")]
 
 #[path = "../../../tests/fuzz/engine.rs"]
@@ -12,7 +12,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Request, StatusCode, header},
 };
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use engine::feed;
+use engine::{Caps, feed, feed_text};
 use fixture::{Cluster, START};
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -128,8 +128,8 @@ fn protobuf_bodies() {
 /// gives the same result twice.
 fn feed_patches(name: &str, media: &str) {
     let all = live();
-    feed(name, &patches(media), |input| {
-        let Ok((patch, _)) = Patch::parse(input, media) else { return };
+    feed_text(name, Caps::PARSER, &patches(media), |input| {
+        let Ok((patch, _)) = Patch::parse(input, media) else { return false };
         let _said = patch.to_string();
         for (live, schema) in &all {
             let once = patch::apply(live, &patch, *schema);
@@ -138,6 +138,7 @@ fn feed_patches(name: &str, media: &str) {
                 assert_eq!(patch::apply(once, &patch, *schema).as_ref(), Ok(once));
             }
         }
+        true
     });
 }
 

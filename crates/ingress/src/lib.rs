@@ -27,6 +27,8 @@ mod client_certificate;
 mod counts;
 mod external_auth;
 mod forward;
+#[cfg(test)]
+mod fuzz;
 mod headers;
 mod listener;
 mod openssl_key;
