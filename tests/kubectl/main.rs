@@ -40,6 +40,7 @@ mod sources;
 mod ssh_server;
 mod strangers;
 mod supervision;
+mod teams;
 mod traces;
 mod trust;
 mod units;
