@@ -84,7 +84,9 @@ pub(crate) fn bind(part: &Descriptor, target: PathBuf) -> io::Result<PathBuf> {
     } else {
         fs::write(&target, "")?;
     }
-    mount(Some(&part.path()), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+    // Recursive, as Docker's own mounts are: a volume may have other file systems below it.
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
+    mount(Some(&part.path()), &target, None::<&str>, flags, None::<&str>)
         .map_err(|e| io::Error::other(format!("mount a subPath at {}: {e}", target.display())))?;
     Ok(target)
 }
