@@ -280,7 +280,7 @@ async fn join(
             config.servers.push(address);
         }
     }
-    let text = serde_yaml::to_string(&config).map_err(|e| Error::ours(e.to_string()))?;
+    let text = config.to_stored_yaml().map_err(|e| Error::ours(e.to_string()))?;
     machine::write(&dir.join(CONFIG), text.as_bytes())?;
     let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
     keys.replace_issued("node", &issued).map_err(ours)?;

@@ -800,6 +800,25 @@ impl Default for IngressConfig {
     }
 }
 
+impl AgentConfig {
+    /// The text of the agent's own copy. Fields that an earlier release would refuse are left out
+    /// while they have their default, so that the node can go back to that release.
+    pub fn to_stored_yaml(&self) -> Result<String, serde_yaml::Error> {
+        let (mut own, usual) =
+            (serde_yaml::to_value(self)?, serde_yaml::to_value(Self::default())?);
+        let omit = |own: &mut serde_yaml::Value, usual: &serde_yaml::Value, names: &[&str]| {
+            let Some(fields) = own.as_mapping_mut() else { return };
+            fields.retain(|name, value| {
+                !names.iter().any(|new| name == new) || usual.get(name) != Some(value)
+            });
+        };
+        omit(&mut own, &usual, &["volumes"]);
+        let new = ["trustedProxies", "proxyProtocol", "hstsSeconds"];
+        omit(&mut own["ingress"], &usual["ingress"], &new);
+        serde_yaml::to_string(&own)
+    }
+}
+
 impl Default for AgentConfig {
     fn default() -> Self {
         Self {
@@ -828,6 +847,18 @@ impl Default for AgentConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The agent of d5b4832 refuses these fields.
+    #[test]
+    fn a_new_agent_writes_no_field_that_keeps_it_from_going_back() {
+        let mut config = AgentConfig::default();
+        let text = config.to_stored_yaml().unwrap();
+        for field in ["volumes", "trustedProxies", "proxyProtocol", "hstsSeconds"] {
+            assert!(!text.contains(field), "{text}");
+        }
+        config.ingress.hsts_seconds = 0;
+        assert!(config.to_stored_yaml().unwrap().contains("hstsSeconds: 0"));
+    }
 
     fn network(pods: &str, services: &str) -> Result<Option<Ipv6Ranges>, String> {
         let config = NetworkConfig {
