@@ -251,8 +251,9 @@ impl Keyring {
         let namespaces = namespaces.iter().map(String::as_str).collect();
         match self.data_key(&file.age) {
             Ok(key) if self.bound_only && binding::of(&key, &namespaces) == Binding::Other => {
-                let message = "this file was sealed for another namespace: write the namespace \
-                               into the plain manifest, and seal that with `mainstay seal`";
+                let message = "this file was sealed for another namespace, or for more or fewer: \
+                               write the namespace into the plain manifest, and seal that with \
+                               `mainstay seal`";
                 vec![problem(file.line, "sops", message.to_owned())]
             }
             Ok(key) => prove(&key, file, &problem),
