@@ -119,8 +119,7 @@ fn a_team_cannot_harm_others_with_kubectl() {
     let ports = json!([{ "port": 443 }]);
     let balancer = json!({ "type": "LoadBalancer", "ports": ports });
     assert_refused(teams.create(&object("v1", "Service", "web", balancer)), "exceeded quota");
-    let api = teams.shop.get(0, &["service", "kubernetes", "-o", "jsonpath={.spec.clusterIP}"]);
-    let external = json!({ "externalIPs": [api], "ports": ports });
+    let external = json!({ "externalIPs": ["10.96.0.1"], "ports": ports });
     teams.create(&object("v1", "Service", "web", external)).unwrap();
     teams.await_text(&["service", "web", "-n", "shop"], "answers at none of its externalIPs");
 
