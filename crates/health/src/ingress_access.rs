@@ -1,10 +1,12 @@
 //! The reasons for which the nodes deny or ignore the requests of an Ingress.
 
 use k8s_openapi::api::{
-    core::v1::Namespace,
+    core::v1::{Namespace, Service},
     networking::v1::{Ingress, IngressClass},
 };
-use kinds::{HostOwners, IngressSettings, is_own_ingress};
+use kinds::{
+    HostOwners, IngressSettings, external_name, is_own_ingress, may_alias, service_of_host,
+};
 use model::Object;
 use state::View;
 
@@ -31,9 +33,31 @@ pub fn access_fault(view: &View, object: &Object) -> Option<Health> {
         let message = format!("{secret} does not exist, so no client can authenticate");
         return Some(Health::fault(ACCESS_DENIED, &message));
     }
+    if let Some(message) = ungranted_alias(view, &object.key().namespace, ingress) {
+        return Some(Health::fault("RefNotPermitted", &message));
+    }
     let owners = HostOwners::of(view.list::<Namespace>(None).map(|(_, namespace)| namespace));
     let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten());
     let mut hosts = rules.filter_map(|rule| rule.host.as_deref());
     let refusal = hosts.find_map(|host| owners.refusal(&object.key().namespace, host))?;
     Some(Health::fault("HostReserved", &refusal))
+}
+
+/// The message about a backend whose `externalName` leads to another namespace without a grant.
+fn ungranted_alias(view: &View, own: &str, ingress: &Ingress) -> Option<String> {
+    let spec = ingress.spec.as_ref()?;
+    let paths = spec.rules.iter().flatten().filter_map(|rule| rule.http.as_ref());
+    let backends = paths.flat_map(|http| &http.paths).map(|path| &path.backend);
+    backends.chain(&spec.default_backend).find_map(|backend| {
+        let alias = &backend.service.as_ref()?.name;
+        let host = external_name(view.get(own, alias)?)?;
+        let (other, name) = service_of_host(host, |at, name| view.get::<Service>(at, name).is_some())?;
+        let grants = view.list(Some(other)).map(|(_, grant)| grant);
+        (!may_alias(own, other, name, grants)).then(|| {
+            format!(
+                "Service {alias} leads to Service {other}/{name}: add a ReferenceGrant to namespace \
+                 {other}, from the Services of {own} to that Service"
+            )
+        })
+    })
 }

@@ -432,12 +432,14 @@ impl Forwarder {
     }
 }
 
-/// The host that a request names; in HTTP/2, it is a part of the address.
+/// The host that a request names; in HTTP/2, it is a part of the address. A host with a separator
+/// of URLs is refused: it would forge the path in `X-Original-URL` and in redirects.
 fn host(request: &Request<Incoming>) -> Option<HeaderValue> {
-    match request.uri().authority() {
+    let host = match request.uri().authority() {
         Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
         None => request.headers().get(HOST).cloned(),
-    }
+    };
+    host.filter(|host| !host.as_bytes().iter().any(|byte| b"/?#@\\ \t".contains(byte)))
 }
 
 /// Whether a rewrite or a redirect has U+FFFD in place of the bytes of a path that are not UTF-8.

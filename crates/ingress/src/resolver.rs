@@ -36,7 +36,8 @@ impl Resolver {
             Some((_, addresses)) => addresses,
             None => self.look_up(&host.name).await,
         };
-        addresses.into_iter().map(|address| SocketAddr::new(address, host.port)).collect()
+        let outside = addresses.into_iter().filter(|address| host.is_outside(*address));
+        outside.map(|address| SocketAddr::new(address, host.port)).collect()
     }
 
     async fn look_up(&self, name: &Arc<str>) -> Vec<IpAddr> {

@@ -46,6 +46,8 @@ const RESTRICTING: [&str; 29] = [
 pub struct Access {
     /// Whether every request is denied, because a rule cannot be enforced.
     pub is_closed: bool,
+    /// Whether that rule is meant for all Ingresses of the host.
+    pub closes_host: bool,
     /// The addresses that may send requests; all when empty.
     pub allowed: Vec<Network>,
     /// The addresses that may not send requests.
@@ -203,6 +205,11 @@ pub(crate) fn may_restrict(name: &str, value: &str) -> bool {
     is_rule && !is_off && !own.contains("cors")
 }
 
+/// Whether ingress-nginx applies an annotation to all Ingresses of a host.
+pub(crate) fn is_for_host(name: &str) -> bool {
+    name.contains("/auth-tls-") || name.contains("/server-snippet")
+}
+
 /// Reads the rules that are implemented.
 pub(crate) fn read(annotations: &mut Annotations<'_>) -> Access {
     let mut networks = |name| {
@@ -213,6 +220,7 @@ pub(crate) fn read(annotations: &mut Annotations<'_>) -> Access {
     let older = networks("whitelist-source-range");
     Access {
         is_closed: false,
+        closes_host: false,
         allowed: networks("allowlist-source-range").or(older).unwrap_or_default(),
         denied: networks("denylist-source-range").unwrap_or_default(),
         login: login(annotations),
@@ -257,8 +265,8 @@ fn external(annotations: &mut Annotations<'_>) -> Option<ExternalAuth> {
         annotations.rule("auth-snippet", wanted, header_directives).unwrap_or_default();
     let redirect = annotations.text("auth-request-redirect").unwrap_or("$request_uri");
     request_headers.insert(0, ("x-auth-request-redirect".to_owned(), redirect.to_owned()));
-    let method = annotations.rule("auth-method", "an HTTP method", |text| {
-        text.bytes().all(|byte| byte.is_ascii_uppercase()).then(|| text.to_owned())
+    let method = annotations.rule("auth-method", "GET, HEAD or POST", |text| {
+        ["GET", "HEAD", "POST"].contains(&text).then(|| text.to_owned())
     });
     let sign_in = annotations.owned("auth-signin");
     let parameter = annotations.text("auth-signin-redirect-param").unwrap_or("rd");

@@ -38,6 +38,11 @@ impl HostOwners {
         owners.is_none_or(|owners| owners.contains(namespace))
     }
 
+    /// Whether a host is reserved that a namespace may not serve.
+    pub fn excludes(&self, namespace: &str) -> bool {
+        self.0.values().any(|owners| !owners.contains(namespace))
+    }
+
     /// The reason why a namespace may not serve a host, with the remedy.
     pub fn refusal(&self, namespace: &str, host: &str) -> Option<String> {
         (!self.allows(namespace, &host.to_ascii_lowercase())).then(|| {

@@ -12,7 +12,7 @@ use super::{
 
 /// Annotations whose effect the proxy always has: it buffers and caches nothing, and WebSockets
 /// need no setting.
-const MET_ALWAYS: [&str; 19] = [
+const MET_ALWAYS: [&str; 18] = [
     "auth-cache-duration",
     "auth-cache-key",
     "auth-keepalive",
@@ -29,7 +29,6 @@ const MET_ALWAYS: [&str; 19] = [
     "proxy-http-version",
     "proxy-max-temp-file-size",
     "proxy-request-buffering",
-    "proxy-ssl-verify",
     "service-upstream",
     "websocket-services",
 ];
@@ -266,11 +265,15 @@ impl<'a> Annotations<'a> {
             canary: self.canary(),
             affinity: self.affinity(),
         };
+        let wanted = "off, as certificates of backends are never verified";
+        self.read("proxy-ssl-verify", wanted, |text| (text == "off").then_some(()));
         let rules = self.unused().filter(|(name, value)| ingress_access::may_restrict(name, value));
         let why = "may restrict access and is not implemented";
         let rules: Vec<_> = rules.map(|(name, _)| (name.to_owned(), why.to_owned())).collect();
         self.unenforced.extend(rules);
         settings.access.is_closed = !self.unenforced.is_empty();
+        settings.access.closes_host =
+            self.unenforced.iter().any(|(name, _)| ingress_access::is_for_host(name));
         settings
     }
 

@@ -36,6 +36,7 @@ mod endpoints;
 mod environment;
 mod event;
 mod extension_server;
+mod external_name;
 mod field;
 mod flow;
 pub mod gateway;
@@ -139,6 +140,7 @@ pub use endpoints::endpoint_address;
 pub use extension_server::{
     API_AVAILABLE, API_LOCAL, ExtensionServer, api_availability, is_extension_available,
 };
+pub use external_name::{external_name, may_alias, service_of_host};
 pub use field::{FieldError, Reason};
 pub use inert::{inert_fields, mounted_volumes};
 pub use info::{KindInfo, ServedAs, Strictness};

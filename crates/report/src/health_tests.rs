@@ -195,6 +195,21 @@ fn an_ingress_that_denies_requests_says_why() {
     assert!(!is_listed(&cluster, "and several do"));
 }
 
+#[test]
+fn an_ingress_that_leads_to_another_namespace_asks_for_a_grant() {
+    let mut cluster = cluster();
+    let spec = json!({ "type": "ExternalName", "externalName": "web.bank.svc.cluster.local" });
+    cluster.put(&object("v1", "Service", "alias", spec, json!({})));
+    let backend = json!({ "service": { "name": "alias", "port": { "number": 80 } } });
+    let spec = json!({ "defaultBackend": backend });
+    cluster.put(&object("networking.k8s.io/v1", "Ingress", "site", spec, json!({})));
+    let faults = faults(&cluster, 0).join("\n");
+    assert!(
+        faults.contains("RefNotPermitted: Service alias leads to Service bank/web"),
+        "{faults}"
+    );
+}
+
 /// The Service `kubernetes` is like this.
 #[test]
 fn a_service_without_a_selector_has_the_endpoints_of_its_label() {

@@ -218,3 +218,14 @@ async fn a_client_needs_a_certificate_of_the_named_authority() {
     world.desire(objects("on").into_iter().filter(|object| object["kind"] != "Secret"));
     assert_eq!(ask_with_tls(&world, "web.example", Some(&member)).await.0, 400);
 }
+
+#[tokio::test]
+async fn a_host_cannot_carry_a_path() {
+    let backend = Backend::saying("served").await;
+    let mut objects = all(&[backend.at], &[]);
+    objects[2]["spec"]["rules"][0]["host"] = "".into();
+    let world = World::new(objects).await;
+    for (host, expected) in [("a.example:80", 200), ("a.example/public?", 400), ("a@b", 400)] {
+        assert_eq!(world.ask(get(host, "/admin")).await.status(), expected, "{host}");
+    }
+}

@@ -1,20 +1,21 @@
 //! The endpoints behind a port of a Service.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
 use k8s_openapi::{
     api::{
-        core::v1::{Service, ServicePort},
+        core::v1::{Node, Service, ServicePort},
         discovery::v1::EndpointSlice,
         networking::v1::IngressServiceBackend,
     },
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use kinds::BackendProtocol;
+use kinds::{BackendProtocol, Network, external_name, may_alias};
 use model::{Key, Object, Objects};
 
 use crate::rules::{conditions, slices_of};
@@ -26,6 +27,15 @@ pub struct ExternalHost {
     pub name: Arc<str>,
     /// Its port.
     pub port: u16,
+    /// The addresses of pods and Services, at which NetworkPolicies would not hold for the proxy.
+    cluster: Arc<[Network]>,
+}
+
+impl ExternalHost {
+    /// Whether an address of this host belongs to no pod and no Service.
+    pub fn is_outside(&self, address: IpAddr) -> bool {
+        !self.cluster.iter().any(|range| range.contains(address))
+    }
 }
 
 /// Where the requests for a port of a Service go.
@@ -40,6 +50,7 @@ pub(super) struct Destination {
 pub(super) struct Backends<'a> {
     objects: &'a Objects,
     slices: BTreeMap<(&'a str, &'a str), Vec<&'a EndpointSlice>>,
+    cluster: OnceCell<Arc<[Network]>>,
 }
 
 impl<'a> Backends<'a> {
@@ -52,7 +63,8 @@ impl<'a> Backends<'a> {
         let mut namespaces: Vec<&str> = services.iter().map(|(namespace, _)| *namespace).collect();
         namespaces.dedup();
         let near = namespaces.into_iter().flat_map(|at| objects.of_kind::<EndpointSlice>(Some(at)));
-        Self { objects, slices: slices_of(&services, near.filter_map(Object::view)) }
+        let slices = slices_of(&services, near.filter_map(Object::view));
+        Self { objects, slices, cluster: OnceCell::new() }
     }
 
     pub(super) fn objects(&self) -> &'a Objects {
@@ -66,6 +78,11 @@ impl<'a> Backends<'a> {
         };
         let port = port_of(service, wanted);
         let Some(host) = external_name(service) else { return self.pods(service, port) };
+        if let Some((other, name)) = service_of_host(self.objects, host)
+            && !may_alias(namespace, other, name, self.objects.views())
+        {
+            return Destination::default();
+        }
         let number = match port {
             Some(ServicePort { target_port: Some(IntOrString::Int(target)), .. }) => Some(*target),
             Some(port) => Some(port.port),
@@ -81,7 +98,8 @@ impl<'a> Backends<'a> {
     /// The destination for a host name: the pods of a Service of this cluster, or a server outside.
     pub(super) fn host(&self, host: &str, port: u16) -> Destination {
         let Some((namespace, name)) = service_of_host(self.objects, host) else {
-            let external = Some(ExternalHost { name: host.into(), port });
+            let cluster = self.cluster.get_or_init(|| cluster_addresses(self.objects)).clone();
+            let external = Some(ExternalHost { name: host.into(), port, cluster });
             return Destination { external, ..Destination::default() };
         };
         let Some(service) = service(self.objects, namespace, name) else {
@@ -107,28 +125,22 @@ fn service<'a>(objects: &'a Objects, namespace: &str, name: &str) -> Option<&'a 
     objects.get(&Key::of::<Service>(namespace, name))?.view()
 }
 
-fn external_name(service: &Service) -> Option<&str> {
-    let spec =
-        service.spec.as_ref().filter(|spec| spec.type_.as_deref() == Some("ExternalName"))?;
-    Some(spec.external_name.as_deref()?.trim_end_matches('.'))
+/// The pod ranges of the nodes, and the cluster IPs.
+fn cluster_addresses(objects: &Objects) -> Arc<[Network]> {
+    let nodes = objects.views::<Node>().filter_map(|node| node.spec.as_ref());
+    let pods = nodes.flat_map(|spec| spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()));
+    let services = objects.views::<Service>().filter_map(|service| service.spec.as_ref());
+    let services = services.flat_map(|spec| spec.cluster_ips.iter().flatten());
+    pods.chain(services).filter_map(|text| Network::parse(text)).collect()
 }
 
 fn protocol_of(port: Option<&ServicePort>) -> Option<BackendProtocol> {
     BackendProtocol::of_port(port?.app_protocol.as_deref()?)
 }
 
-/// The namespace and name of the Service that a host name stands for. `name.namespace` counts only
-/// if that Service exists, because it is also the form of a domain.
+/// The namespace and name of the Service that a host name stands for.
 pub(super) fn service_of_host<'a>(objects: &Objects, host: &'a str) -> Option<(&'a str, &'a str)> {
-    let mut labels = host.split('.');
-    let (name, namespace) = (labels.next()?, labels.next()?);
-    let exists = || service(objects, namespace, name).is_some();
-    let is_service = match labels.next() {
-        Some("svc") => host.ends_with(".svc") || host.ends_with(".local") || exists(),
-        Some(_) => false,
-        None => exists(),
-    };
-    is_service.then_some((namespace, name))
+    kinds::service_of_host(host, |namespace, name| service(objects, namespace, name).is_some())
 }
 
 /// The port that an Ingress names, by its name or number.

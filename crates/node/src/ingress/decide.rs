@@ -167,6 +167,9 @@ impl Routes {
             let location = format!("https://{}{port}{}", request.host, request.target);
             return Err(Answer::redirect(308, location));
         }
+        if found.is_host_closed() {
+            return Err(Answer::closed());
+        }
         check_client(&settings.access, found.client_rule(), request)?;
         let mut headers = match &settings.cors {
             Some(cors) => cors::of_ingress(cors, request),
@@ -189,10 +192,10 @@ impl Routes {
         }
         let target = target(found, request)?;
         let route = found.canaries().find(|route| is_for_canary(route, request));
-        let route = route.unwrap_or(found.route).clone();
-        if route.settings.access.is_closed {
-            return Err(Answer::closed());
+        if let Some(canary) = route {
+            check_canary(&canary.settings.access, &settings.access, request)?;
         }
+        let route = route.unwrap_or(found.route).clone();
         let endpoint = settings.affinity.as_ref().and_then(|affinity| {
             let (place, cookie) = place(affinity, &route, request)?;
             headers.extend(cookie.map(|cookie| ("set-cookie", cookie)));
@@ -314,6 +317,18 @@ fn check_client(
         Some(page) => Answer::redirect(302, expand(page, request)?),
         None => Answer::new(400, words),
     })
+}
+
+/// Checks the rules of a canary. Its logins have been checked if the main Ingress has the same.
+fn check_canary(canary: &Access, main: &Access, request: &Request<'_>) -> Result<(), Answer> {
+    check_client(canary, None, request)?;
+    let is_checked = (canary.login.is_none() || canary.login == main.login)
+        && (canary.external.is_none() || canary.external == main.external)
+        && (canary.client.is_none() || canary.client == main.client);
+    if is_checked {
+        return Ok(());
+    }
+    Err(Answer::new(503, "the canary has a login that its main Ingress lacks"))
 }
 
 /// The path and query for the pod, if they differ from the client's; or a redirect.

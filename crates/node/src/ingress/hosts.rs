@@ -1,6 +1,10 @@
 //! The paths of each host.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use regex::bytes::Captures;
 
@@ -21,6 +25,8 @@ pub(super) struct Host {
     /// The first rule for the certificates of clients. As in ingress-nginx, it also holds for the
     /// Ingresses of the host that have none.
     client: Option<Arc<ClientRule>>,
+    /// The namespaces with a rule for the whole host that cannot be enforced.
+    closed: BTreeSet<String>,
 }
 
 /// The route for a request.
@@ -50,6 +56,11 @@ impl<'a> Match<'a> {
     /// The rule for the certificate of the client.
     pub(super) fn client_rule(&self) -> Option<&'a Arc<ClientRule>> {
         self.route.client.as_ref().or(self.host.client.as_ref())
+    }
+
+    /// Whether an Ingress of the same namespace has closed the whole host.
+    pub(super) fn is_host_closed(&self) -> bool {
+        self.host.closed.contains(self.route.ingress.namespace.as_str())
     }
 
     /// The canaries of the same path and the same namespace.
@@ -110,14 +121,21 @@ impl Host {
         if route.settings.canary.is_some() {
             self.canaries.push((rule, route));
         } else {
-            self.client = self.client.take().or_else(|| route.client.clone());
+            self.add_host_rules(&route);
             self.paths.push((rule, route));
         }
     }
 
     pub(super) fn put_rest(&mut self, route: Arc<Route>) {
-        self.client = self.client.take().or_else(|| route.client.clone());
+        self.add_host_rules(&route);
         self.rest.get_or_insert(route);
+    }
+
+    fn add_host_rules(&mut self, route: &Route) {
+        self.client = self.client.take().or_else(|| route.client.clone());
+        if route.settings.access.closes_host {
+            self.closed.insert(route.ingress.namespace.to_string());
+        }
     }
 }
 

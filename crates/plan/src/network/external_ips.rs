@@ -256,7 +256,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
-    if gateway_address::is_moved_by(change) {
+    if gateway_address::is_moved_by(change) || reserved::changes_hosts(change) {
         return all(view);
     }
     let matters = if change.key.is::<Service>() {

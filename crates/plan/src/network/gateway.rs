@@ -19,7 +19,7 @@ use super::{
     gateway_address,
     gateway_status::{Author, class_status, gateway_status, route_status},
     ingress::address,
-    load_balancer,
+    load_balancer, reserved,
 };
 use crate::{Controller, Inputs, Plan, batch::Batch};
 
@@ -63,7 +63,7 @@ fn counts(change: &Change) -> bool {
         return both(|node| json!(node.view().and_then(address)));
     }
     if key.is::<Namespace>() {
-        return both(|namespace| json!(namespace.meta().labels));
+        return reserved::changes_hosts(change) || both(|namespace| json!(namespace.meta().labels));
     }
     if key.is::<Service>() {
         // A Service may free an address of the pool.

@@ -57,7 +57,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         let ours = services.any(|service| concerns(service) || has_node_port(service));
         return if ours { all(view) } else { BTreeSet::new() };
     }
-    if gateway_address::is_moved_by(change) {
+    if gateway_address::is_moved_by(change) || reserved::changes_hosts(change) {
         return all(view);
     }
     if change.key.is::<Node>() {

@@ -109,3 +109,17 @@ fn an_address_stays_with_its_holder_until_it_is_given_up() {
     world.settle();
     assert_eq!(conditions(&world), "");
 }
+
+#[test]
+fn the_ports_of_ingresses_are_closed_to_services_once_a_host_is_reserved() {
+    let mut world = world();
+    put(&mut world, "default", "proxy", external("192.0.2.1", 80));
+    world.settle();
+    assert_eq!(programmed(&world), ["proxy"]);
+    world.edit::<k8s_openapi::api::core::v1::Namespace>("bank", |value| {
+        value["metadata"]["annotations"] = json!({ kinds::RESERVED_HOSTS: "bank.example" });
+    });
+    world.settle();
+    assert_eq!(programmed(&world), [""; 0]);
+    assert!(conditions(&world).contains("the reserved hosts of other namespaces"));
+}

@@ -23,7 +23,7 @@ fn the_requests_of_a_closed_path_never_reach_another_route() {
         ["/admin/users", "/x"].map(|path| ask(&routes, &format!("http://a.example{path}")))
     };
     assert_eq!(admin("/admin", &[("whitelist-source-range", "192.0.2.0/24,")]), ["503", "open"]);
-    assert_eq!(admin("/admin", &[("server-snippet", "deny all;")]), ["503", "open"]);
+    assert_eq!(admin("/admin", &[("configuration-snippet", "deny all;")]), ["503", "open"]);
     let regex = [("use-regex", "true")];
     assert_eq!(admin("/ADMIN/(?!public)", &regex), ["503", "open"]);
     assert_eq!(admin("/admins?/(?!public)", &regex), ["503", "open"]);
@@ -114,4 +114,65 @@ fn a_client_certificate_is_required_for_the_whole_host() {
     assert!(routes.requests_certificate("a.example") && !routes.requests_certificate("b.example"));
     assert_eq!(ask(&routes, "https://a.example/secure"), "400");
     assert_eq!(ask(&routes, "http://a.example/"), "400");
+}
+
+#[test]
+fn a_broken_rule_for_the_host_closes_all_its_ingresses_in_the_namespace() {
+    let lab = in_namespace(ingress("lab", "a.example", &[path("Prefix", "/lab", "lab")]), "lab");
+    for (rule, expected) in [
+        (("auth-tls-secret", "other/ca"), "503"),
+        (("server-snippet", "deny all;"), "503"),
+        (("configuration-snippet", "deny all;"), "open"),
+    ] {
+        let broken = ingress("secure", "a.example", &[path("Prefix", "/secure", "secure")]);
+        let routes = Routes::of(&objects([open_site(), annotated(broken, &[rule]), lab.clone()]));
+        assert_eq!(ask(&routes, "http://a.example/"), expected, "{rule:?}");
+        assert_eq!(ask(&routes, "http://a.example/lab"), "lab");
+    }
+}
+
+#[test]
+fn the_rules_of_a_canary_are_never_dropped() {
+    let answer = |rule: (&str, &str)| {
+        let canary = ingress("canary", "a.example", &[path("Prefix", "/", "canary")]);
+        let canary = annotated(canary, &[("canary", "true"), ("canary-weight", "100"), rule]);
+        ask(&Routes::of(&objects([open_site(), canary])), "http://a.example/")
+    };
+    assert_eq!(answer(("allowlist-source-range", "192.0.2.0/24")), "canary");
+    assert_eq!(answer(("allowlist-source-range", "10.0.0.0/8")), "403");
+    assert_eq!(answer(("auth-url", "https://login.example/check")), "503");
+}
+
+#[test]
+fn an_external_name_reaches_another_namespace_only_with_its_grant() {
+    let route = |host: &str, more: &[Value]| {
+        let alias = json!({
+            "apiVersion": "v1", "kind": "Service",
+            "metadata": { "name": "alias", "namespace": "lab" },
+            "spec": { "type": "ExternalName", "externalName": host },
+        });
+        let site = in_namespace(ingress("a", "a.example", &[path("Prefix", "/", "alias")]), "lab");
+        let all = web().into_iter().chain([alias, site]).chain(more.iter().cloned());
+        found(&Routes::of(&objects(all)), "a.example", "/").unwrap().clone()
+    };
+    let grant = |namespace: &str| {
+        json!({
+            "apiVersion": "gateway.networking.k8s.io/v1", "kind": "ReferenceGrant",
+            "metadata": { "name": "lab", "namespace": namespace },
+            "spec": {
+                "from": [{ "group": "", "kind": "Service", "namespace": "lab" }],
+                "to": [{ "group": "", "kind": "Service" }],
+            },
+        })
+    };
+    let host = "web.shop.svc.cluster.local";
+    assert_eq!(route(host, &[grant("lab")]).endpoints.len(), 0);
+    assert_eq!(route(host, &[grant("shop")]).endpoints.len(), 1);
+    let node = json!({
+        "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" },
+        "spec": { "podCIDR": "10.244.0.0/24" },
+    });
+    let outside = route("10.244.0.5", &[node]).external.clone().unwrap();
+    assert!(!outside.is_outside([10, 244, 0, 5].into()));
+    assert!(outside.is_outside([192, 0, 2, 9].into()));
 }

@@ -150,6 +150,7 @@ fn for_ingresses(view: &View) -> Vec<&Object> {
     wanted.extend(view.object(&acme_answers()));
     let namespaces = view.of_kind(&GroupKind::of::<Namespace>(), None);
     wanted.extend(namespaces.filter(|one| one.annotation(kinds::RESERVED_HOSTS).is_some()));
+    wanted.extend(view.of_kind(&GroupKind::of::<kinds::gateway::ReferenceGrant>(), None));
     for (object, ingress) in view.list::<Ingress>(None) {
         wanted.push(object);
         if kinds::is_own_ingress(ingress, classes.iter().map(|(_, class)| *class)) {
