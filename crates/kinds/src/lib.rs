@@ -25,6 +25,7 @@ mod custom;
 mod custom_resource_definition;
 mod daemon_set;
 mod decode;
+mod definition_mistakes;
 mod definitions;
 mod deployment;
 mod deployment_hash;
@@ -132,6 +133,7 @@ pub use binding::{
 pub use container::of_ephemeral;
 pub use cron_job::is_run_of;
 pub use custom::{CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup};
+pub use definition_mistakes::new_definition_mistakes;
 pub use definitions::{Definitions, each_subschema};
 pub use deployment_hash::template_hash;
 pub use dns_service::{DNS_LISTEN_PORT, DNS_SERVICE, DNS_SERVICE_LABEL, is_built_in_dns};

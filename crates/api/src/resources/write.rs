@@ -250,6 +250,10 @@ async fn prepare(
     // A status is validated later, together with the rest of the live object.
     if !matches!(onto, Onto::Status(_)) {
         view.kinds().judge(live, &admitted.object).map_err(refused)?;
+        let mistakes = kinds::new_definition_mistakes(live, &admitted.object);
+        if !mistakes.is_empty() {
+            return Err(refused(mistakes));
+        }
     }
     let mut admission = admission::validate(&attempt, &admitted.object, dry_run)?;
     admission.warnings.append(&mut webhook_warnings);

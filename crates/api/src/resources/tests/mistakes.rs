@@ -112,7 +112,43 @@ async fn definitions_are_checked_as_in_kubernetes() {
         "#]],
     )
     .await;
-    let unchecked = definition(json!({ "type": "string", "pattern": "(" }), none);
+    let changed = |pointer: &str, field: &str, value: Value| {
+        let mut changed = definition(text.clone(), none.clone());
+        changed.pointer_mut(&format!("/spec/versions/0{pointer}")).unwrap()[field] = value;
+        changed
+    };
+    let (properties, x) =
+        ("/schema/openAPIV3Schema/properties", "/schema/openAPIV3Schema/properties/x");
+    let labels = json!({ "type": "object", "properties": { "labels": { "type": "object" } } });
+    let one = format!("{all}/as.a.example");
+    let (_, mut renamed) = reply(
+        &backend,
+        "POST",
+        all,
+        changed("", "selectableFields", json!([{ "jsonPath": ".x" }])),
+    )
+    .await;
+    renamed["spec"]["versions"][0]["name"] = "v2".into();
+    check(
+        &backend,
+        &[
+            ("POST", all, changed(x, "pattern", "(".into())),
+            ("POST", all, changed(x, "x-kubernetes-preserve-unknown-fields", false.into())),
+            ("POST", all, changed(properties, "metadata", labels)),
+            ("POST", all, changed("", "selectableFields", json!([{ "jsonPath": ".spec.zz" }]))),
+            ("PUT", &one, renamed),
+        ],
+        expect![[r#"
+            422 Invalid: CustomResourceDefinition.apiextensions.k8s.io "as.a.example" is invalid: spec.validation.openAPIV3Schema.properties[x].pattern: Invalid value: "(": must be a valid regular expression, but isn't: a parenthesis is not matched
+            422 Invalid: CustomResourceDefinition.apiextensions.k8s.io "as.a.example" is invalid: spec.validation.openAPIV3Schema.properties[x].x-kubernetes-preserve-unknown-fields: Invalid value: false: must be true or undefined
+            422 Invalid: CustomResourceDefinition.apiextensions.k8s.io "as.a.example" is invalid: spec.validation.openAPIV3Schema.properties[metadata]: Forbidden: must not specify anything other than name and generateName, but metadata is implicitly specified
+            422 Invalid: CustomResourceDefinition.apiextensions.k8s.io "as.a.example" is invalid: spec.selectableFields[0].jsonPath: Invalid value: ".spec.zz": is an invalid path: does not refer to a valid field
+            422 Invalid: CustomResourceDefinition.apiextensions.k8s.io "as.a.example" is invalid: status.storedVersions[0]: Invalid value: "v1": missing from spec.versions; v1 was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in v1 and removes v1 from status.storedVersions
+        "#]],
+    )
+    .await;
+    let backend = demo();
+    let unchecked = definition(json!({ "type": "string", "pattern": r"\Q(\E" }), none);
     let response = answer(&backend, "POST", all, &unchecked).await;
     let warning = response.headers()[header::WARNING].to_str().unwrap();
     assert!(warning.contains("properties[x].pattern"), "{warning}");
