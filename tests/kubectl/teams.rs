@@ -115,11 +115,11 @@ fn a_team_cannot_harm_others_with_kubectl() {
         assert_refused(teams.create(&pod), reason);
     }
 
-    // Services cannot take ports of the nodes, or the address of the API.
+    // Services cannot take ports of the nodes, or the address of another machine.
     let ports = json!([{ "port": 443 }]);
     let balancer = json!({ "type": "LoadBalancer", "ports": ports });
     assert_refused(teams.create(&object("v1", "Service", "web", balancer)), "exceeded quota");
-    let external = json!({ "externalIPs": ["10.96.0.1"], "ports": ports });
+    let external = json!({ "externalIPs": ["198.51.100.7"], "ports": ports });
     teams.create(&object("v1", "Service", "web", external)).unwrap();
     teams.await_text(&["service", "web", "-n", "shop"], "answers at none of its externalIPs");
 

@@ -1,4 +1,4 @@
-//! The host names that administrators have reserved for namespaces.
+//! The host names and addresses that administrators have given to namespaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +6,10 @@ use k8s_openapi::api::core::v1::Namespace;
 
 /// The annotation of a Namespace with its host names: `bank.example, *.bank.example`.
 pub const RESERVED_HOSTS: &str = "mainstay.io/reserved-hosts";
+
+/// The annotation of a Namespace with the addresses and ranges that its Services may have in
+/// `externalIPs`. Without it they may have any; when it is empty, none.
+pub const ALLOWED_EXTERNAL_IPS: &str = "mainstay.io/allowed-external-ips";
 
 /// The namespaces that may serve each reserved host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -155,7 +155,7 @@ pub use ingress_access::{
 };
 pub use ingress_annotations::IGNORED_ANNOTATIONS;
 pub use ingress_beta::modernize;
-pub use ingress_hosts::{HostOwners, RESERVED_HOSTS};
+pub use ingress_hosts::{ALLOWED_EXTERNAL_IPS, HostOwners, RESERVED_HOSTS};
 pub use ingress_paths::{ExpressionError, PathCompiler};
 pub use ingress_settings::{
     AccessFault, Affinity, BackendProtocol, Canary, Cors, IngressSettings, ToHttps,

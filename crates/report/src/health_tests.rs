@@ -210,6 +210,17 @@ fn an_ingress_that_leads_to_another_namespace_asks_for_a_grant() {
     );
 }
 
+#[test]
+fn a_confined_namespace_that_may_take_any_address_is_listed() {
+    let mut cluster = cluster();
+    for (annotations, count) in [(json!({}), 1), (json!({ kinds::ALLOWED_EXTERNAL_IPS: "" }), 0)] {
+        let labels = json!({ "pod-security.kubernetes.io/enforce": "baseline" });
+        let metadata = json!({ "name": "shop", "labels": labels, "annotations": annotations });
+        cluster.put(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }));
+        assert_eq!(crate::tenant_security(cluster.state.view(), &|_| false).len(), count);
+    }
+}
+
 /// The Service `kubernetes` is like this.
 #[test]
 fn a_service_without_a_selector_has_the_endpoints_of_its_label() {

@@ -165,7 +165,24 @@ pub fn tenant_security(
     view: &View,
     needs_resealing: &dyn Fn(&Object) -> bool,
 ) -> Vec<SecurityLine> {
-    [unlimited_sources(view), unbound_seals(view, needs_resealing)].into_iter().flatten().collect()
+    let lines = [unlimited_sources(view), unbound_seals(view, needs_resealing), any_address(view)];
+    lines.into_iter().flatten().collect()
+}
+
+/// Namespaces whose pods are confined, but whose Services may take any address.
+fn any_address(view: &View) -> Option<SecurityLine> {
+    let open = view.list::<Namespace>(None).filter(|(object, namespace)| {
+        let level = namespace.metadata.labels.as_ref().and_then(|labels| labels.get(ENFORCE));
+        level.is_some_and(|level| level != "privileged")
+            && object.annotation(kinds::ALLOWED_EXTERNAL_IPS).is_none()
+    });
+    let names = named(open.map(|(object, _)| object.key().name.to_string()).collect())?;
+    let open = format!(
+        "Services of these namespaces can take the traffic for any address outside the cluster, \
+         such as the Git host's: {names}"
+    );
+    let close = format!("kubectl annotate namespace NAME {}=", kinds::ALLOWED_EXTERNAL_IPS);
+    Some(SecurityLine::new("", open, close))
 }
 
 /// Sources that may bind any role, although they are limited to some namespaces.

@@ -13,11 +13,12 @@ use std::{
 
 use k8s_openapi::{
     api::{
-        core::v1::{Node, Service},
+        core::v1::{Namespace, Node, Service},
         discovery::v1::EndpointSlice,
     },
     apimachinery::pkg::apis::meta::v1::Condition,
 };
+use kinds::{ALLOWED_EXTERNAL_IPS, Network};
 use model::{Cidr, Key, Object, Timestamp};
 use state::{Change, View};
 
@@ -143,8 +144,9 @@ impl<'a> Holders<'a> {
         let mut verdict = Verdict::default();
         for text in external_ips(service) {
             let Some(ip) = address(text) else { continue };
+            let of_namespace = || self.namespace_refusal(&key.namespace, ip);
             let of_ports = || ports(service).find_map(|port| self.port_refusal(key, ip, port));
-            if let Some(reason) = self.address_refusal(ip).or_else(of_ports) {
+            if let Some(reason) = self.address_refusal(ip).or_else(of_namespace).or_else(of_ports) {
                 verdict.reasons.push(reason);
                 continue;
             }
@@ -154,6 +156,17 @@ impl<'a> Holders<'a> {
             verdict.accepted.push(text.clone());
         }
         verdict
+    }
+
+    /// The cluster cannot know all machines that it depends on, such as its Git host, so an
+    /// administrator lists what a namespace may have. An invalid entry allows nothing.
+    fn namespace_refusal(&self, namespace: &str, ip: IpAddr) -> Option<String> {
+        let object = self.view.object(&Key::of::<Namespace>("", namespace))?;
+        let ranges = object.annotation(ALLOWED_EXTERNAL_IPS)?.split(',');
+        let mut ranges = ranges.filter_map(|text| Network::parse(text.trim()));
+        (!ranges.any(|range| range.contains(ip))).then(|| {
+            format!("{ip} is not in the annotation {ALLOWED_EXTERNAL_IPS} of the Namespace")
+        })
     }
 
     fn address_refusal(&self, ip: IpAddr) -> Option<String> {
@@ -256,7 +269,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
-    if gateway_address::is_moved_by(change) || reserved::changes_hosts(change) {
+    if gateway_address::is_moved_by(change) || change.key.is::<Namespace>() {
         return all(view);
     }
     let matters = if change.key.is::<Service>() {

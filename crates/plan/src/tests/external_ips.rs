@@ -123,3 +123,18 @@ fn the_ports_of_ingresses_are_closed_to_services_once_a_host_is_reserved() {
     assert_eq!(programmed(&world), [""; 0]);
     assert!(conditions(&world).contains("the reserved hosts of other namespaces"));
 }
+
+#[test]
+fn a_namespace_has_only_the_addresses_that_it_is_allowed() {
+    let mut world = world();
+    put(&mut world, "bank", "git-host", external("198.51.100.7", 8000));
+    put(&mut world, "bank", "own", external("203.0.113.7", 8000));
+    for (allowed, expected) in [("203.0.113.0/24", &["own"][..]), ("", &[]), ("typo", &[])] {
+        world.edit::<k8s_openapi::api::core::v1::Namespace>("bank", |value| {
+            value["metadata"]["annotations"] = json!({ kinds::ALLOWED_EXTERNAL_IPS: allowed });
+        });
+        world.settle();
+        assert_eq!(programmed(&world), expected, "{allowed}");
+        assert!(conditions(&world).contains("198.51.100.7 is not in the annotation"));
+    }
+}
