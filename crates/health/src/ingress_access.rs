@@ -33,6 +33,14 @@ pub fn access_fault(view: &View, object: &Object) -> Option<Health> {
         let message = format!("{secret} does not exist, so no client can authenticate");
         return Some(Health::fault(ACCESS_DENIED, &message));
     }
+    let exists = |namespace: &str, name: &str| view.get::<Service>(namespace, name).is_some();
+    let host = access.external.as_ref().and_then(|auth| auth.url.host.as_deref());
+    let service = host.and_then(|host| service_of_host(host, exists));
+    if let Some((namespace, name)) = service.filter(|(at, name)| !exists(at, name)) {
+        let message =
+            format!("Service {namespace}/{name} of auth-url does not exist, so requests get 500");
+        return Some(Health::fault(ACCESS_DENIED, &message));
+    }
     if let Some(message) = ungranted_alias(view, &object.key().namespace, ingress) {
         return Some(Health::fault("RefNotPermitted", &message));
     }

@@ -27,13 +27,28 @@ const CONTROLLERS: [&str; 13] = [
     "traefik.io",
 ];
 
+/// Rules for access that are meant as such under any prefix: a mistyped one, or one that
+/// ingress-nginx was started with.
+const RULES: [&str; 8] = [
+    "allowlist-source-range",
+    "auth-secret",
+    "auth-tls-secret",
+    "auth-tls-verify-client",
+    "auth-type",
+    "auth-url",
+    "denylist-source-range",
+    "whitelist-source-range",
+];
+
 /// Whether an annotation is meant for an ingress controller.
 pub(crate) fn is_for_proxy(name: &str) -> bool {
-    let Some((domain, _)) = name.split_once('/') else { return name.starts_with("traefik.") };
+    let Some((domain, own)) = name.split_once('/') else {
+        return name.starts_with("traefik.") || RULES.contains(&name);
+    };
     let is_below = |controller: &&str| {
         domain.strip_suffix(controller).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     };
-    CONTROLLERS.iter().any(is_below)
+    RULES.contains(&own) || CONTROLLERS.iter().any(is_below)
 }
 
 /// The annotations of an Ingress while they are read. Methods take names without [`PREFIX`].
@@ -56,9 +71,15 @@ impl<'a> Annotations<'a> {
         let mut values: BTreeMap<_, _> = all.map(|(n, value)| (n.as_str(), value.trim())).collect();
         let ignored = values.get(IGNORED_ANNOTATIONS).copied().unwrap_or_default();
         let ignored: BTreeSet<&str> = ignored.split(',').map(str::trim).collect();
-        values.retain(|name, value| !value.is_empty() && !ignored.contains(name));
+        values.retain(|name, _| !ignored.contains(name));
+        // Charts render empty values for rules that are not wanted, so these close nothing.
+        let is_rule = |name: &str| name.strip_prefix(PREFIX).is_some_and(|n| RULES.contains(&n));
+        let empty = values.iter().filter(|(name, value)| value.is_empty() && is_rule(name));
+        let why = "is empty, and restricts nothing";
+        let invalid = empty.map(|(name, _)| ((*name).to_owned(), why.to_owned())).collect();
+        values.retain(|_, value| !value.is_empty());
         let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
-        Self { namespace, values, known: Vec::new(), invalid: Vec::new(), unenforced: Vec::new() }
+        Self { namespace, values, known: Vec::new(), invalid, unenforced: Vec::new() }
     }
 
     /// The annotations that were not looked up, by full name.

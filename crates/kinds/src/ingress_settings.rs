@@ -426,6 +426,20 @@ mod tests {
     }
 
     #[test]
+    fn a_rule_under_another_prefix_closes_and_an_empty_one_is_named() {
+        for prefix in ["nginx.ingres.kubernetes.io/", "internal.example/", ""] {
+            let name = format!("{prefix}whitelist-source-range");
+            assert!(IngressSettings::of(&ingress(&[(&name, "10.0.0.0/8")])).access.is_closed);
+        }
+        warnings(
+            &ours(&[("allowlist-source-range", "")]),
+            expect![[r#"
+                nginx.ingress.kubernetes.io/allowlist-source-range is empty, and restricts nothing
+            "#]],
+        );
+    }
+
+    #[test]
     fn what_is_not_obeyed_is_named() {
         let met =
             ours(&[("proxy-buffering", "off"), ("ssl-redirect", "false"), ("canary", "true")]);

@@ -221,6 +221,19 @@ fn a_confined_namespace_that_may_take_any_address_is_listed() {
     }
 }
 
+#[test]
+fn an_auth_url_names_its_missing_service() {
+    let mut cluster = cluster();
+    let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
+    let spec = json!({ "defaultBackend": backend });
+    let mut ingress = object("networking.k8s.io/v1", "Ingress", "site", spec, json!({}));
+    ingress["metadata"]["annotations"]["nginx.ingress.kubernetes.io/auth-url"] =
+        "http://auht.shop.svc.cluster.local/check".into();
+    cluster.put(&ingress);
+    let faults = faults(&cluster, 0).join("\n");
+    assert!(faults.contains("Service shop/auht of auth-url does not exist"), "{faults}");
+}
+
 /// The Service `kubernetes` is like this.
 #[test]
 fn a_service_without_a_selector_has_the_endpoints_of_its_label() {
