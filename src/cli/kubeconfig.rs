@@ -33,7 +33,7 @@ pub(super) struct Verb {
     /// Days until the certificate expires
     #[arg(long, default_value_t = 365)]
     days: i64,
-    /// Address at which the user reaches the cluster; the address of this server when absent
+    /// Address at which the user reaches the cluster; when absent, the loopback address
     #[arg(long)]
     server: Option<String>,
 }
