@@ -301,7 +301,7 @@ impl ClaimUse {
                 .to_owned());
         }
         let mut needs = match &typed.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()) {
-            Some(volume) => self.needs_of_volume(name, volume)?,
+            Some(volume) => self.needs_of_volume(&claim.key, volume)?,
             None => self.needs_of_unbound(&claim.key, typed, users)?,
         };
         if !modes.iter().any(|mode| SHARED.contains(&mode.as_str())) {
@@ -311,12 +311,19 @@ impl ClaimUse {
         Ok(needs)
     }
 
-    fn needs_of_volume(&self, claim: &str, name: &str) -> Result<Vec<VolumeNeed>, String> {
+    fn needs_of_volume(&self, key: &Key, name: &str) -> Result<Vec<VolumeNeed>, String> {
+        let claim = key.name.as_str();
         let Some(volume) = self.view.get::<PersistentVolume>("", name) else {
             return Err(format!(
                 "persistentvolumeclaim {claim:?} bound to non-existent persistentvolume {name:?}"
             ));
         };
+        if claim_data::claim_of(volume).is_some_and(|holder| holder != *key) {
+            return Err(format!(
+                "persistentvolumeclaim {claim:?} names persistentvolume {name:?}, which belongs to \
+                 another claim"
+            ));
+        }
         let object = self.view.object(&Key::of::<PersistentVolume>("", name));
         if let Some(why) = object.and_then(|object| claim_data::missing(&self.view, object)) {
             return Err(format!("persistentvolumeclaim {claim:?} is lost: {why}"));
@@ -351,7 +358,7 @@ impl ClaimUse {
         }
         let ready = volumes_for(&self.view, key, claim);
         if let Some((reserved, _)) = ready.first().filter(|(_, one)| is_kept_for(one, key, claim)) {
-            return self.needs_of_volume(&key.name, &reserved.key().name);
+            return self.needs_of_volume(key, &reserved.key().name);
         }
         if ready.iter().any(|(_, volume)| affinity(volume).is_none()) {
             return Ok(Vec::new());

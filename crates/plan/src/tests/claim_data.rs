@@ -137,6 +137,9 @@ fn a_released_volume_goes_to_a_claim_of_the_same_name_that_names_it() {
     world.put(claim("other", named()));
     world.settle();
     assert_eq!(state(&world, "other").0, "Pending");
+    world.put(user("reader", "other"));
+    world.settle();
+    assert!(waits_for(&world, "reader").contains("belongs to another claim"));
     world.put(claim("data", named()));
     world.settle();
     assert_eq!(state(&world, "data").0, "Bound");
