@@ -40,7 +40,9 @@ fn cascade<'a>(view: &'a View, key: &Key) -> BTreeMap<&'a Key, &'a Object> {
         } else if object.key().is::<Namespace>() {
             let namespace = Some(object.key().name.as_str());
             next.extend(view.stored_kinds().flat_map(|kind| view.of_kind(&kind, namespace)));
-        } else if let Some(kind) = defined_kind(object) {
+        } else if let Some(kind) = defined_kind(object)
+            && !kinds::gateway::is_served_without(&object.key().name)
+        {
             next.extend(view.of_kind(&kind, None));
         }
         next.retain(|other| other.key() != key && found.insert(other.key(), *other).is_none());

@@ -70,6 +70,16 @@ fn a_definition_with_objects_needs_approval() {
 }
 
 #[test]
+fn a_definition_of_the_gateway_api_takes_no_objects_along() {
+    let classes = kinds::gateway::built_in_definitions().next().unwrap().to_string();
+    let world = running(&[OTHER, ("crd.yaml", &classes)]);
+    assert!(
+        world.view().object(&Key::of::<kinds::gateway::GatewayClass>("", "mainstay")).is_some()
+    );
+    assert_eq!(problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])), "");
+}
+
+#[test]
 fn the_owner_of_a_claim_needs_approval_and_is_retained_by_a_rollback() {
     let mut world = running(&[OTHER, SHOP]);
     add_claim_of(&mut world, "ConfigMap/default/other");
