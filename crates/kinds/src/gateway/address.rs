@@ -8,6 +8,9 @@ use super::{Gateway, GatewayState, ListenerState, attachment::covers};
 /// The condition that is true while the first address of the status is a dedicated one.
 pub const DEDICATED_ADDRESS: &str = "mainstay.io/DedicatedAddress";
 
+/// The reason of that condition while the requested address belongs to another object.
+pub const ADDRESS_TAKEN: &str = "AddressTaken";
+
 impl Gateway {
     /// The dedicated address that the controller has assigned.
     pub fn dedicated_address(&self) -> Option<Ipv4Addr> {
@@ -21,10 +24,15 @@ impl Gateway {
         self.spec.addresses.iter().filter_map(|address| address.value.parse().ok())
     }
 
-    /// Whether the Gateway is served at the addresses of nodes: always, unless it has asked for
-    /// its dedicated address.
+    /// Whether the Gateway is served at the addresses of nodes: always, unless it has asked for an
+    /// address of the pool. Its author may rely on a firewall for that address, so the nodes'
+    /// addresses are not a fallback while it is taken.
     pub fn is_served_at_nodes(&self) -> bool {
-        self.dedicated_address().is_none_or(|own| self.requested_addresses().all(|ip| ip != own))
+        let mut conditions = self.status.conditions.iter();
+        let is_waiting =
+            conditions.any(|c| c.type_ == DEDICATED_ADDRESS && c.reason == ADDRESS_TAKEN);
+        let is_requested = |own| self.requested_addresses().any(|ip| ip == own);
+        !is_waiting && !self.dedicated_address().is_some_and(is_requested)
     }
 }
 

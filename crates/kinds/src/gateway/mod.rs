@@ -11,7 +11,7 @@ mod ignored;
 mod objects;
 mod route;
 
-pub use address::DEDICATED_ADDRESS;
+pub use address::{ADDRESS_TAKEN, DEDICATED_ADDRESS};
 pub use attachment::{
     Attachment, Fault, GATEWAY_CONTROLLER, GatewayState, Gateways, ListenerState, ROUTE_KINDS,
     gateway_hosts, gateway_secrets, is_own_gateway, is_own_gateway_class,

@@ -80,7 +80,7 @@ pub struct GatewayStatus {
     pub conditions: Vec<GatewayCondition>,
 }
 
-/// The type and the status of a condition.
+/// The fields of a condition that nodes act on.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct GatewayCondition {
@@ -89,6 +89,8 @@ pub struct GatewayCondition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
+    /// The reason, in one word.
+    pub reason: String,
 }
 
 /// The spec of a Gateway.

@@ -9,7 +9,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use kinds::gateway::{Fault, Gateway, GatewayState, Gateways};
+use kinds::gateway::{ADDRESS_TAKEN, Fault, Gateway, GatewayState, Gateways};
 use model::{Key, Object, fnv1a};
 use state::{Change, View};
 
@@ -58,7 +58,7 @@ pub(super) fn assign<'a>(
         let mut take = |ip: &Ipv4Addr| taken.insert((*ip).into());
         let assignment = if let Some(first) = requests.first() {
             requests.iter().copied().find(take).ok_or_else(|| Fault {
-                reason: "AddressTaken",
+                reason: ADDRESS_TAKEN,
                 message: format!(
                     "{first} belongs to a Service or another Gateway: name a free one"
                 ),

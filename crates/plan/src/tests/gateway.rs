@@ -229,6 +229,7 @@ fn a_service_and_a_gateway_never_share_an_address() {
     world.settle();
     assert_eq!(address(&world), "192.0.2.10");
     assert_eq!(placement(&world, "one"), "none AddressTaken");
+    assert!(!world.get::<Gateway>("one").is_served_at_nodes());
     world.delete::<Service>("default", "web");
     world.settle();
     assert_eq!(placement(&world, "one"), "192.0.2.10 Assigned");
