@@ -30,6 +30,7 @@ mod rsa_token;
 mod sealing;
 mod signed_token;
 mod tls;
+mod unverified;
 
 pub use anchors::{AnchorError, TrustAnchors};
 pub use ask::{Answer, AskError, AskLimits, ask, ask_over, dial, open, post, send, send_over};
@@ -37,7 +38,7 @@ pub use ca::{Ca, CertifiedKey, Error, Leaf, Request, Terms, Usage, ca_hash, hex}
 pub use external::ExternalClient;
 pub use files::{KeyFiles, private_dir, write_private};
 pub use frames::{read_frame, write_frame};
-pub use front_proxy::{FRONT_PROXY_USER, FrontProxyCa, client_unverified};
+pub use front_proxy::{FRONT_PROXY_USER, FrontProxyCa};
 pub use jwt::{TokenKey, TokenVerifier};
 pub use proxy::{Proxy, ProxyError, ProxySettings};
 pub use renewal::Validity;
@@ -48,6 +49,7 @@ pub use signed_token::{ALGORITHMS, IssuerKeys, SignatureError, SignedToken};
 pub use tls::{
     ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, Identity, client, client_of, client_pinned, identity, server,
 };
+pub use unverified::{AnyCertificate, client_unverified};
 
 #[cfg(test)]
 mod tests;

@@ -33,7 +33,7 @@ use super::{
     backend::Backend,
     world::{World, all},
 };
-use crate::{pod_connector, pod_tls::AnyCertificate};
+use crate::pod_connector;
 
 const P256: Nid = Nid::X9_62_PRIME256V1;
 
@@ -137,11 +137,11 @@ async fn is_served(
     let key = PrivateKeyDer::Pkcs8(key.private_key_to_pkcs8().unwrap().into());
     let identity = CertifiedKey::new(chain, any_supported_type(&key).unwrap());
     let provider = Arc::new(default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider.clone())
+    let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
+        .with_custom_certificate_verifier(Arc::new(trust::AnyCertificate::default()))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     let session = ClientConnection::new(Arc::new(config), "web.example".try_into().unwrap());
     let mut stream = StreamOwned::new(session.unwrap(), TcpStream::connect(world.https).unwrap());
