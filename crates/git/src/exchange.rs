@@ -401,7 +401,7 @@ fn start_relay(
         proxy.map_err(|error| Error::Unreachable { url: url(), reason: error.to_string() })?;
     // libgit2 has one set of CAs for the whole process, and 1.9.7 hangs for ever after a failed
     // certificate check inside a proxy connection, so in these cases the relay does the TLS.
-    // Otherwise libgit2 connects by itself, and accepts the certificates that Git accepts. Its
+    // Otherwise libgit2 connects directly, and accepts the certificates that Git accepts. Its
     // deadline applies only while a pack arrives, and `silence` limits the other waits.
     let tls = match scheme {
         Scheme::Https if proxy.is_none() && remote.anchors == TrustAnchors::System => {

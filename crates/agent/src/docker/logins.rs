@@ -20,7 +20,7 @@ const HELPER: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct NodeLogins {
     pub(super) logins: Vec<Login>,
-    /// Why a login may be missing. A pull goes on without it, since the image may be public.
+    /// Why a login may be missing. A pull continues without it, since the image may be public.
     pub(super) fault: Option<String>,
 }
 
