@@ -105,6 +105,16 @@ pub(super) fn deployment(name: &str, words: &Words) -> Value {
     json!({ "apiVersion": api_version, "kind": kind, "metadata": meta, "spec": spec })
 }
 
+/// Environment variables with `bytes` in total. Each is below the limit of Linux for one variable.
+fn padding(bytes: usize) -> Value {
+    const VARIABLE_BYTES: usize = 64 * 1024;
+    let variable = |start: usize| {
+        let value = "x".repeat(VARIABLE_BYTES.min(bytes - start));
+        json!({ "name": format!("PADDING_{}", start / VARIABLE_BYTES), "value": value })
+    };
+    (0..bytes).step_by(VARIABLE_BYTES).map(variable).collect()
+}
+
 fn pod_spec(app: &str, words: &Words) -> Value {
     let default = format!("{app}:1");
     let image = words.get("image").unwrap_or(&default);
@@ -124,7 +134,7 @@ fn pod_spec(app: &str, words: &Words) -> Value {
         }
     }
     if let Some(bytes) = words.get("pad").and_then(|bytes| bytes.parse().ok()) {
-        container["env"] = json!([{ "name": "PADDING", "value": "x".repeat(bytes) }]);
+        container["env"] = padding(bytes);
     }
     if let Some(config) = words.get("config") {
         container["envFrom"] = json!([{ "configMapRef": { "name": config } }]);
