@@ -258,14 +258,10 @@ pub(crate) fn for_agents(view: &View, objects: &mut Vec<Object>) {
     });
 }
 
-/// The Services whose condition differs from the decision.
-fn all(view: &View) -> BTreeSet<Key> {
-    let verdicts = verdicts(view);
-    let is_outdated = |(object, service): &(&Object, &Service)| {
-        let message = verdicts.get(object.key()).map(|verdict| verdict.message(service));
-        message.as_ref() != recorded(service).map(|condition| &condition.message)
-    };
-    view.list::<Service>(None).filter(is_outdated).map(|(o, _)| o.key().clone()).collect()
+/// One key stands for all Services, because they are decided together: a key for each would repeat
+/// the whole decision for each Service of a commit.
+fn all(_: &View) -> BTreeSet<Key> {
+    BTreeSet::from([Key::of::<Service>("", "")])
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
@@ -290,15 +286,31 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if matters { all(view) } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(service) = object.view::<Service>() else { return Plan::default() };
-    let verdict = verdicts(view).remove(key);
+/// Updates the conditions that differ from the decision. Those that do not fit in one step follow
+/// in the next, which the written conditions cause.
+fn plan(view: &View, _: &Key, inputs: &Inputs<'_>) -> Plan {
+    let mut verdicts = verdicts(view);
+    let mut batch = Batch::default();
+    for (object, service) in view.list::<Service>(None) {
+        if batch.is_full() {
+            break;
+        }
+        record(&mut batch, object, service, verdicts.remove(object.key()), inputs.now);
+    }
+    batch.into_plan(None)
+}
+
+fn record(
+    batch: &mut Batch,
+    object: &Object,
+    service: &Service,
+    verdict: Option<Verdict>,
+    now: Timestamp,
+) {
     let message = verdict.as_ref().map(|verdict| verdict.message(service));
     if message.as_ref() == recorded(service).map(|condition| &condition.message) {
-        return Plan::default();
+        return;
     }
-    let mut batch = Batch::default();
     let mut status = service.status.clone().unwrap_or_default();
     let mut conditions = status.conditions.take().unwrap_or_default();
     match verdict.zip(message) {
@@ -315,7 +327,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
                 reason: reason.to_owned(),
                 message,
                 observed_generation: None,
-                last_transition_time: inputs.now.to_time(),
+                last_transition_time: now.to_time(),
             };
             condition::set(&mut conditions, new);
         }
@@ -323,5 +335,4 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     }
     status.conditions = Some(conditions).filter(|all| !all.is_empty());
     batch.status(object, &status);
-    batch.into_plan(None)
 }

@@ -138,3 +138,17 @@ fn a_namespace_has_only_the_addresses_that_it_is_allowed() {
         assert!(conditions(&world).contains("198.51.100.7 is not in the annotation"));
     }
 }
+
+#[test]
+fn many_services_are_decided_in_one_step() {
+    let mut world = world();
+    for port in 1..=200 {
+        put(&mut world, "default", &format!("s{port}"), external("203.0.113.1", port));
+    }
+    let controller = crate::network::external_ips::CONTROLLER;
+    let keys = Vec::from_iter((controller.all)(world.view()));
+    assert_eq!(keys.len(), 1);
+    let commands = (controller.plan)(world.view(), &keys[0], &world.inputs()).commands;
+    world.done(commands);
+    assert_eq!(conditions(&world).matches(" True: ").count(), 200);
+}
