@@ -1,9 +1,12 @@
 //! Removes the defaults of Kubernetes from new parts of an object.
 
-use k8s_openapi::api::networking::v1::Ingress;
+use k8s_openapi::{
+    Resource, api::networking::v1::Ingress,
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+};
 use kinds::{Kinds, Strictness};
 use model::Object;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Most fields that are tried: each attempt parses and validates the whole object. Further fields
 /// are written as they are.
@@ -21,6 +24,33 @@ const KEPT: [&str; 4] = ["apiVersion", "kind", "name", "namespace"];
 
 /// The new value without the fields that `old` does not have and that make no difference.
 pub(super) fn of(kinds: &Kinds, old: Option<&Value>, new: &Value) -> Value {
+    if new["kind"] == CustomResourceDefinition::KIND
+        && new["apiVersion"] == CustomResourceDefinition::API_VERSION
+    {
+        return of_definition(kinds, old, new);
+    }
+    without_defaults(kinds, old, new)
+}
+
+/// The schemas of a definition have no defaults and take most of the time of its validation, so
+/// the attempts are made with a placeholder in their place.
+fn of_definition(kinds: &Kinds, old: Option<&Value>, new: &Value) -> Value {
+    let placeholder = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
+    let mut small = new.clone();
+    let taken: Vec<Value> =
+        schemas(&mut small).map(|schema| std::mem::replace(schema, placeholder.clone())).collect();
+    let mut lean = without_defaults(kinds, old, &small);
+    schemas(&mut lean).zip(taken).for_each(|(place, schema)| *place = schema);
+    lean
+}
+
+fn schemas(definition: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let versions = definition.pointer_mut("/spec/versions").and_then(Value::as_array_mut);
+    let versions = versions.into_iter().flatten();
+    versions.filter_map(|version| version.pointer_mut("/schema/openAPIV3Schema"))
+}
+
+fn without_defaults(kinds: &Kinds, old: Option<&Value>, new: &Value) -> Value {
     let Some(whole) = admitted(kinds, new) else { return new.clone() };
     let left = tries(&whole);
     let mut lean = Lean { kinds, whole, value: new.clone(), left };
@@ -121,9 +151,29 @@ impl Lean<'_> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    #[test]
+    fn a_large_definition_loses_its_defaults_and_keeps_its_schema() {
+        let field = json!({ "type": "string", "description": "x".repeat(1_000_000) });
+        let schema = json!({ "type": "object", "properties": { "a": field } });
+        let written = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": { "name": "plums.fruit.example" },
+            "spec": {
+                "group": "fruit.example", "scope": "Namespaced",
+                "names": { "plural": "plums", "kind": "Plum" },
+                "versions": [{
+                    "name": "v1", "served": true, "storage": true,
+                    "schema": { "openAPIV3Schema": schema },
+                }],
+            },
+        });
+        let kinds = Kinds::default();
+        let defaulted = admitted(&kinds, &written).unwrap();
+        assert_eq!(defaulted.value()["spec"]["names"]["listKind"], "PlumList");
+        assert!(of(&kinds, None, &defaulted.value()) == written);
+    }
 
     #[test]
     fn large_and_costly_objects_are_validated_fewer_times() {
