@@ -9,6 +9,7 @@ mod lab;
 mod nftables;
 mod paths;
 mod policies;
+mod refusals;
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},

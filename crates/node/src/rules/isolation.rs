@@ -225,21 +225,26 @@ pub(super) fn put(rules: &mut Ruleset, facts: &Facts<IpAddr>) {
             for ip in pod.addresses.iter().filter(|ip| Family::of(**ip) == facts.family()) {
                 let pod = Cidr::single(*ip);
                 if !allowances.is_empty() {
-                    let chain = put_pod(rules, pod, other, allowances);
+                    let chain = put_pod(rules, range, pod, other, allowances);
                     lines.push(format!("{own} {pod} -j {chain}"));
                 }
                 lines.push(format!("{own} {pod} -j RETURN"));
             }
         }
-        lines.extend(refuse("-m comment --comment \"no pod is known here yet\""));
+        lines.extend(refuse(range, "-m comment --comment \"no pod is known here yet\""));
         rules.put(Table::Filter, chain, lines);
     }
 }
 
 /// Refuses what fits, so that clients need not wait. A TCP client gets a reset: the kernel sends
 /// few of the other answers each second.
-fn refuse(matching: &str) -> [String; 2] {
+///
+/// The exception is a client among the `local` pods whose destination was translated. The kernel
+/// sends a reset straight to the client's port of the bridge, without translating it back, so the
+/// client ignores it. An ICMP error is translated back.
+fn refuse(local: Cidr<IpAddr>, matching: &str) -> [String; 3] {
     [
+        format!("-s {local} -m conntrack --ctstate DNAT {matching} -j REJECT"),
         format!("-p tcp {matching} -j REJECT --reject-with tcp-reset"),
         format!("{matching} -j REJECT"),
     ]
@@ -256,9 +261,10 @@ fn gateways(facts: &Facts<IpAddr>) -> String {
     format!("{}/{}", gateway.with_number(gateway.to_number() & mask), gateway.with_number(mask))
 }
 
-/// Writes the chain for one address of a pod.
+/// Writes the chain for one address of a pod; `local` is the range of the node's pods.
 fn put_pod(
     rules: &mut Ruleset,
+    local: Cidr<IpAddr>,
     pod: Cidr<IpAddr>,
     other: &str,
     allowances: &[Allowance],
@@ -274,7 +280,7 @@ fn put_pod(
         "-m mark ! --mark {ALLOWED} -m comment --comment \"{REFUSED_BY} {}\"",
         names.join(" ")
     );
-    lines.extend(refuse(&refused));
+    lines.extend(refuse(local, &refused));
     let chain = hashed("KUBE-POD-", &[other, &pod.base().to_string()]);
     rules.put(Table::Filter, chain.clone(), lines);
     chain

@@ -267,12 +267,14 @@ fn host_ports_and_policies_follow_the_addresses_of_a_pod() {
         -A KUBE-FORWARD -d fd00::af4:0/112 -j ACCEPT
         -A KUBE-FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
         -A KUBE-FROM-PODS -s fd00::af4:105/128 -j RETURN
+        -A KUBE-FROM-PODS -s fd00::af4:100/120 -m conntrack --ctstate DNAT -m comment --comment "no pod is known here yet" -j REJECT
         -A KUBE-FROM-PODS -p tcp -m comment --comment "no pod is known here yet" -j REJECT --reject-with tcp-reset
         -A KUBE-FROM-PODS -m comment --comment "no pod is known here yet" -j REJECT
         -A KUBE-NWP-4MDQLDYNUJAMCYUQ -s fd00::af4:207/128 -j MARK --set-xmark 0x10000/0x10000
         -A KUBE-POD-DYNEI5OWRK3AOFFC -s fd00::af4:105/128 -j RETURN
         -A KUBE-POD-DYNEI5OWRK3AOFFC -j MARK --set-xmark 0x0/0x10000
         -A KUBE-POD-DYNEI5OWRK3AOFFC -j KUBE-NWP-4MDQLDYNUJAMCYUQ
+        -A KUBE-POD-DYNEI5OWRK3AOFFC -s fd00::af4:100/120 -m conntrack --ctstate DNAT -m mark ! --mark 0x10000/0x10000 -m comment --comment "refused by shop/web" -j REJECT
         -A KUBE-POD-DYNEI5OWRK3AOFFC -p tcp -m mark ! --mark 0x10000/0x10000 -m comment --comment "refused by shop/web" -j REJECT --reject-with tcp-reset
         -A KUBE-POD-DYNEI5OWRK3AOFFC -m mark ! --mark 0x10000/0x10000 -m comment --comment "refused by shop/web" -j REJECT
         -A KUBE-POLICY -s fd00::af4:1/ffff:ffff:ffff:ffff:ffff:ffff:ffff:ff -j RETURN
@@ -280,6 +282,7 @@ fn host_ports_and_policies_follow_the_addresses_of_a_pod() {
         -A KUBE-POLICY -d fd00::af4:100/120 -j KUBE-TO-PODS
         -A KUBE-TO-PODS -d fd00::af4:105/128 -j KUBE-POD-DYNEI5OWRK3AOFFC
         -A KUBE-TO-PODS -d fd00::af4:105/128 -j RETURN
+        -A KUBE-TO-PODS -s fd00::af4:100/120 -m conntrack --ctstate DNAT -m comment --comment "no pod is known here yet" -j REJECT
         -A KUBE-TO-PODS -p tcp -m comment --comment "no pod is known here yet" -j REJECT --reject-with tcp-reset
         -A KUBE-TO-PODS -m comment --comment "no pod is known here yet" -j REJECT
         COMMIT

@@ -47,6 +47,7 @@ fn a_pod_is_judged_by_all_of_its_policies() {
         -A KUBE-FORWARD -d 10.244.0.0/16 -j ACCEPT
         -A KUBE-FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
         -A KUBE-FROM-PODS -s 10.244.1.5/32 -j RETURN
+        -A KUBE-FROM-PODS -s 10.244.1.0/24 -m conntrack --ctstate DNAT -m comment --comment "no pod is known here yet" -j REJECT
         -A KUBE-FROM-PODS -p tcp -m comment --comment "no pod is known here yet" -j REJECT --reject-with tcp-reset
         -A KUBE-FROM-PODS -m comment --comment "no pod is known here yet" -j REJECT
         -A KUBE-NWP-4JO7CCP5JRSF5C7T -s 192.0.2.0/24 -j KUBE-NWX-KPLL6JB3AWV23RCR
@@ -57,6 +58,7 @@ fn a_pod_is_judged_by_all_of_its_policies() {
         -A KUBE-POD-ORIC6KKKG6FCKVOR -j MARK --set-xmark 0x0/0x10000
         -A KUBE-POD-ORIC6KKKG6FCKVOR -j KUBE-NWP-4JO7CCP5JRSF5C7T
         -A KUBE-POD-ORIC6KKKG6FCKVOR -j KUBE-NWP-KQGG6DLQWADTLPS4
+        -A KUBE-POD-ORIC6KKKG6FCKVOR -s 10.244.1.0/24 -m conntrack --ctstate DNAT -m mark ! --mark 0x10000/0x10000 -m comment --comment "refused by shop/office shop/web" -j REJECT
         -A KUBE-POD-ORIC6KKKG6FCKVOR -p tcp -m mark ! --mark 0x10000/0x10000 -m comment --comment "refused by shop/office shop/web" -j REJECT --reject-with tcp-reset
         -A KUBE-POD-ORIC6KKKG6FCKVOR -m mark ! --mark 0x10000/0x10000 -m comment --comment "refused by shop/office shop/web" -j REJECT
         -A KUBE-POLICY -s 10.244.0.1/255.255.0.255 -j RETURN
@@ -64,6 +66,7 @@ fn a_pod_is_judged_by_all_of_its_policies() {
         -A KUBE-POLICY -d 10.244.1.0/24 -j KUBE-TO-PODS
         -A KUBE-TO-PODS -d 10.244.1.5/32 -j KUBE-POD-ORIC6KKKG6FCKVOR
         -A KUBE-TO-PODS -d 10.244.1.5/32 -j RETURN
+        -A KUBE-TO-PODS -s 10.244.1.0/24 -m conntrack --ctstate DNAT -m comment --comment "no pod is known here yet" -j REJECT
         -A KUBE-TO-PODS -p tcp -m comment --comment "no pod is known here yet" -j REJECT --reject-with tcp-reset
         -A KUBE-TO-PODS -m comment --comment "no pod is known here yet" -j REJECT
         COMMIT
