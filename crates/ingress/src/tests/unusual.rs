@@ -51,3 +51,26 @@ async fn large_headers_pass_over_http_2() {
     let response = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await;
     assert_eq!(response.unwrap().status(), StatusCode::OK);
 }
+
+/// The manual names the characters that a query must have percent-encoded.
+#[tokio::test]
+async fn json_in_a_query_passes_with_encoded_quotes() {
+    let backend =
+        Backend::new(|request| Box::pin(async move { text(request.uri().to_string()) })).await;
+    let world = World::new(all(&[backend.at], &[])).await;
+    for (target, status) in [
+        ("/?q={%22a%22:[1,2]}&r=a|b^`", "200"),
+        ("/?q=caf%E9", "200"),
+        (r#"/?q={"a":1}"#, "400"),
+        ("/?q=<", "400"),
+        ("/?q=>", "400"),
+    ] {
+        let mut stream = TcpStream::connect(world.http).await.unwrap();
+        let head = format!("GET {target} HTTP/1.0\r\nHost: web.example\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response.split(' ').nth(1), Some(status), "{target}: {response}");
+        assert_eq!(response.ends_with(target), status == "200", "{target}: {response}");
+    }
+}
