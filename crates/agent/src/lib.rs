@@ -68,7 +68,7 @@ use std::{
 use axum::Router;
 use bollard::Docker;
 use futures_util::future::BoxFuture;
-use ingress::Ingress;
+use ingress::{Ingress, TlsWarnings};
 use k8s_openapi::api::{
     core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus},
     networking::v1::NetworkPolicy,
@@ -383,6 +383,7 @@ impl Agent {
             pods,
             proxy: None,
             ingress,
+            tls_warnings: TlsWarnings::default(),
             port_states: (ingress::Report::default(), facts::started()),
             reach: (Reach::default(), facts::started()),
             keyring: None,
@@ -567,6 +568,8 @@ struct Main {
     proxy: Option<Proxy>,
     /// The proxy for Ingresses; `None` when it is switched off.
     ingress: Option<Ingress>,
+    /// The events about TLS Secrets that this proxy cannot use.
+    tls_warnings: TlsWarnings,
     /// The last reported state of the ports for Ingresses, and the time of its last change.
     port_states: (ingress::Report, k8s_openapi::jiff::Timestamp),
     /// The last reported paths to the other nodes, and the time of their last change.
@@ -704,6 +707,7 @@ impl Main {
             }
             self.catch_up(&reports);
             self.bring_survivors(&reports);
+            self.report_tls_warnings(&reports);
             hello_tell.send_replace(self.hello());
             self.tell_health();
         }
@@ -817,6 +821,7 @@ impl Main {
         // removed endpoints get no requests any more.
         if let Some(ingress) = &self.ingress {
             ingress.set_routes(Routes::of(&self.known.objects));
+            self.tls_warnings.update(&self.known.objects);
         }
         let had_policies = self.pod_rules.1.is_some();
         self.pod_rules = self.find_pod_rules();
@@ -1064,6 +1069,14 @@ impl Main {
             at: clock::now(),
         };
         self.report(ToServer::Events(vec![event]), reports);
+    }
+
+    /// Reports the TLS Secrets that the proxy cannot use, unless they are from another cluster.
+    fn report_tls_warnings(&mut self, reports: &mpsc::Sender<ToServer>) {
+        if self.open && !self.known.is_elsewhere() {
+            let send = |events| reports.try_send(ToServer::Events(events)).is_ok();
+            self.tls_warnings.report(clock::now(), send);
+        }
     }
 
     /// Reports the programmed generation, unless it is from another cluster.

@@ -64,7 +64,7 @@ impl Table {
 }
 
 /// Reads a certificate chain and its key; an error when they do not match.
-fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls::Error> {
+pub(super) fn read(chain: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, rustls::Error> {
     let broken = |error: rustls::pki_types::pem::Error| rustls::Error::General(error.to_string());
     let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>();
     let key = PrivateKeyDer::from_pem_slice(key).map_err(broken)?;

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `listener` | accepts connections, with and without TLS |
 //! | `certificates`, `openssl_key` | choose the certificate for each client, and sign with it |
+//! | `tls_warnings` | finds the TLS Secrets that cannot be used, for events |
 //! | `proxy_protocol` | reads which client a load balancer names |
 //! | `client_certificate`, `version_1`, `passwords`, `external_auth` | check who a client is |
 //! | `resolver` | looks up servers outside the cluster |
@@ -42,6 +43,7 @@ pub mod stream;
 mod task;
 #[cfg(test)]
 mod tests;
+mod tls_warnings;
 mod version_1;
 mod workers;
 
@@ -67,6 +69,7 @@ use self::{
 pub use counts::{Counts, Series};
 pub use options::Options;
 pub use pod_tls::pod_connector;
+pub use tls_warnings::TlsWarnings;
 
 /// The ports for Ingresses, by their numbers in Gateways.
 const HTTP: u16 = 80;

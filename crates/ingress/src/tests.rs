@@ -8,6 +8,7 @@ mod nginx;
 mod protocols;
 mod reload;
 mod tls;
+mod tls_warnings;
 mod unusual;
 mod version_1;
 mod world;

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// A Secret with a certificate for `name`.
-fn secret(name: &str) -> Value {
+pub(super) fn secret(name: &str) -> Value {
     let now = Timestamp(1_800_000_000_000);
     let names = vec![name.to_owned()];
     let leaf = trust::Leaf { names, days: 9, common_name: name.to_owned(), ..Default::default() };
@@ -84,7 +84,7 @@ async fn each_host_shows_its_own_and_a_broken_one_hurts_no_other() {
 
 /// A certificate for `name` and its key, as `openssl req` makes them with these options.
 #[allow(clippy::disallowed_methods, reason = "a test that starts openssl")]
-fn made_by_openssl(name: &str, options: &str) -> (String, String) {
+pub(super) fn made_by_openssl(name: &str, options: &str) -> (String, String) {
     let mut openssl = std::process::Command::new("openssl");
     openssl.args(["req", "-x509", "-nodes", "-keyout", "-", "-subj", &format!("/CN={name}")]);
     let output = openssl.arg("-newkey").args(options.split(' ')).output().unwrap();

@@ -17,6 +17,7 @@ mod request;
 mod rewrite;
 #[cfg(test)]
 mod tests;
+mod tls_references;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +32,6 @@ use k8s_openapi::api::{
 };
 use kinds::{
     AuthUrl, ClientAuth, HostOwners, PathCompiler, acme_answers, is_own_ingress, tls_hosts,
-    tls_secret,
 };
 use model::{Key, Object, Objects};
 
@@ -48,11 +48,13 @@ pub use gateway::{Changes, Mirror};
 pub use hosts::host_of;
 pub use kinds::gateway::{Header, HeaderChanges};
 pub use kinds::{
-    BackendProtocol, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network, TlsSecret,
+    BackendProtocol, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network, TlsFault,
+    TlsSecret, tls_secret, validity,
 };
 pub use login::{PasswordCheck, Users};
 pub use paths::normal_path;
 pub use request::{CertificateState, ClientRule, Request};
+pub use tls_references::{TlsReference, tls_references};
 
 /// The route for one path of one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
