@@ -1,5 +1,7 @@
 //! CustomResourceDefinitions: kinds that users add.
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceConversion, CustomResourceDefinition, CustomResourceDefinitionNames,
     CustomResourceDefinitionSpec, CustomResourceDefinitionStatus, CustomResourceDefinitionVersion,
@@ -127,12 +129,10 @@ fn validate_names(names: &CustomResourceDefinitionNames, check: &mut Check) {
     ] {
         if value.is_empty() {
             check.required(at(field), "");
+        } else if matches!(field, "plural" | "singular") {
+            check.text(&at(field), value, names::dns1035_label(value));
         } else {
-            let lower = value.to_lowercase();
-            check.text(&at(field), value, names::dns1035_label(&lower));
-            if matches!(field, "plural" | "singular") && lower != value {
-                check.invalid(at(field), value, "must be in lower case");
-            }
+            check.text(&at(field), value, names::kind_name(value));
         }
     }
     if !names.kind.is_empty() && names.kind == list_kind {
@@ -152,14 +152,22 @@ fn validate_conversion(spec: &CustomResourceDefinitionSpec, check: &mut Check) {
     check.one_of(format!("{at}.strategy"), &strategy, &["None", "Webhook"]);
     match (strategy.as_str(), webhook) {
         ("Webhook", None) => {
-            check.required(format!("{at}.webhook"), "required when strategy is set to Webhook");
+            let text = "required when strategy is set to Webhook";
+            check.required(format!("{at}.webhook.clientConfig"), text);
+            check.required(format!("{at}.webhook.conversionReviewVersions"), "");
         }
         ("Webhook", Some(webhook)) if webhook.conversion_review_versions.is_empty() => {
             check.required(format!("{at}.webhook.conversionReviewVersions"), "");
         }
-        ("None", Some(_)) => {
+        ("None", Some(webhook)) => {
             let text = "should not be set when strategy is not set to Webhook";
-            check.forbidden(format!("{at}.webhook"), text);
+            let has_versions = !webhook.conversion_review_versions.is_empty();
+            if webhook.client_config.is_some() || !has_versions {
+                check.forbidden(format!("{at}.webhook.clientConfig"), text);
+            }
+            if has_versions {
+                check.forbidden(format!("{at}.webhook.conversionReviewVersions"), text);
+            }
         }
         _ => {}
     }
@@ -170,9 +178,6 @@ fn validate_versions(spec: &CustomResourceDefinitionSpec, check: &mut Check) {
         let at = format!("spec.versions[{i}]");
         let text = names::dns1035_label(&version.name);
         check.text(&format!("{at}.name"), &version.name, text);
-        if spec.versions.iter().take(i).any(|other| other.name == version.name) {
-            check.duplicate(format!("{at}.name"), &version.name);
-        }
         // For a definition with a single version, Kubernetes names the path of the schema from the
         // time before there were several versions.
         let schema_at = match spec.versions.len() {
@@ -181,10 +186,18 @@ fn validate_versions(spec: &CustomResourceDefinitionSpec, check: &mut Check) {
         };
         validate_version(version, &at, &schema_at, check);
     }
+    let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
+    if names.iter().collect::<BTreeSet<_>>().len() < names.len() {
+        check.invalid("spec.versions", &names, "must contain unique version names");
+    }
     let stored = spec.versions.iter().filter(|version| version.storage).count();
     if stored != 1 {
         let text = "must have exactly one version marked as storage version";
-        check.invalid("spec.versions", spec.versions.len(), text);
+        check.invalid("spec.versions", &names, text);
+    }
+    if stored == 0 {
+        let text = "must have at least one stored version";
+        check.invalid("status.storedVersions", Value::Null, text);
     }
 }
 
@@ -204,7 +217,12 @@ fn validate_version(
         if column.name.is_empty() {
             check.required(format!("{at}.name"), "");
         }
-        check.one_of(format!("{at}.type"), &column.type_, &COLUMN_TYPES);
+        let types = format!("must be one of {}", COLUMN_TYPES.join(","));
+        if column.type_.is_empty() {
+            check.required(format!("{at}.type"), &types);
+        } else if !COLUMN_TYPES.contains(&column.type_.as_str()) {
+            check.invalid(format!("{at}.type"), &column.type_, types);
+        }
         json_path(&column.json_path, &format!("{at}.jsonPath"), check);
     }
     for (i, field) in version.selectable_fields.iter().flatten().enumerate() {
@@ -218,7 +236,9 @@ fn validate_version(
             ("specReplicasPath", &scale.spec_replicas_path, ".spec."),
             ("statusReplicasPath", &scale.status_replicas_path, ".status."),
         ] {
-            if !path.starts_with(start) {
+            if !path.starts_with('.') {
+                json_path(path, &format!("{at}.{field}"), check);
+            } else if !path.starts_with(start) {
                 let text = format!("should be a json path under {start}");
                 check.invalid(format!("{at}.{field}"), path, text.trim_end_matches('.'));
             }

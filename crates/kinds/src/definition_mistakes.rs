@@ -3,11 +3,27 @@
 //! Stored logs and old commits may hold such definitions and must stay valid, and a revert may
 //! remove a stored version. These checks are therefore not a part of a kind's validation.
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use std::collections::BTreeSet;
+
+use k8s_openapi::{
+    api::admissionregistration::v1::WebhookClientConfig,
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+};
 use model::Object;
+use serde::Deserialize;
 use serde_json::Value;
 
-use super::field::{Check, FieldError};
+use super::{
+    field::{Check, FieldError},
+    webhook,
+};
+
+/// Formats of printed columns.
+const COLUMN_FORMATS: [&str; 8] =
+    ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
+const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
+const LIST_TYPE: &str = "x-kubernetes-list-type";
+const MAP_TYPE: &str = "x-kubernetes-map-type";
 
 /// The mistakes that a write would add to a definition; none for an object of another kind.
 pub fn new_definition_mistakes(live: Option<&Object>, wanted: &Object) -> Vec<FieldError> {
@@ -30,24 +46,9 @@ fn mistakes(definition: &Value, stored: &Value) -> Vec<FieldError> {
     let mut check = Check::default();
     let versions = items(&definition["spec"]["versions"]);
     for (i, version) in versions.iter().enumerate() {
-        // Kubernetes names the fields of a single version as they were before there were several.
-        let (at, schema_at) = match versions.len() {
-            1 => ("spec".to_owned(), "spec.validation.openAPIV3Schema".to_owned()),
-            _ => (
-                format!("spec.versions[{i}]"),
-                format!("spec.versions[{i}].schema.openAPIV3Schema"),
-            ),
-        };
-        let schema = &version["schema"]["openAPIV3Schema"];
-        check_metadata(&schema["properties"]["metadata"], &schema_at, &mut check);
-        check_schema(schema, &schema_at, &mut check);
-        for (j, field) in items(&version["selectableFields"]).iter().enumerate() {
-            let path = field["jsonPath"].as_str().unwrap_or_default();
-            if let Some(text) = selectable_mistake(schema, path) {
-                check.invalid(format!("{at}.selectableFields[{j}].jsonPath"), path, text);
-            }
-        }
+        check_version(version, &format!("spec.versions[{i}]"), &mut check);
     }
+    check_conversion(&definition["spec"]["conversion"], &mut check);
     for (i, name) in items(stored).iter().filter_map(Value::as_str).enumerate() {
         if versions.iter().all(|version| version["name"] != name) {
             let text = format!(
@@ -61,6 +62,91 @@ fn mistakes(definition: &Value, stored: &Value) -> Vec<FieldError> {
     check.errors
 }
 
+fn check_version(version: &Value, at: &str, check: &mut Check) {
+    let schema = &version["schema"]["openAPIV3Schema"];
+    let schema_at = format!("{at}.schema.openAPIV3Schema");
+    if schema["nullable"] == true {
+        check.forbidden(format!("{schema_at}.nullable"), "nullable cannot be true at the root");
+    }
+    check_metadata(&schema["properties"]["metadata"], &schema_at, check);
+    check_schema(schema, &schema_at, check);
+    let fields = items(&version["selectableFields"]);
+    let mut seen = BTreeSet::new();
+    for (i, path) in fields.iter().filter_map(|field| field["jsonPath"].as_str()).enumerate() {
+        let at = format!("{at}.selectableFields[{i}].jsonPath");
+        if let Some(text) = selectable_mistake(schema, path) {
+            check.invalid(at, path, text);
+        } else if !seen.insert(path) {
+            check.duplicate(at, path);
+        }
+    }
+    for (i, column) in items(&version["additionalPrinterColumns"]).iter().enumerate() {
+        let format = column["format"].as_str().unwrap_or_default();
+        if !format.is_empty() && !COLUMN_FORMATS.contains(&format) {
+            let text = format!("must be one of {}", COLUMN_FORMATS.join(","));
+            check.invalid(format!("{at}.additionalPrinterColumns[{i}].format"), format, text);
+        }
+    }
+    let path = version["subresources"]["scale"]["labelSelectorPath"].as_str().unwrap_or_default();
+    if !path.is_empty() && !path.starts_with(".spec.") && !path.starts_with(".status.") {
+        let text = "should be a json path under either .spec or .status";
+        check.invalid(format!("{at}.subresources.scale.labelSelectorPath"), path, text);
+    }
+    if let Some(warning) = version["deprecationWarning"].as_str()
+        && version["deprecated"] != true
+    {
+        let text = "can only be set for deprecated versions";
+        check.invalid(format!("{at}.deprecationWarning"), warning, text);
+    }
+}
+
+fn check_conversion(conversion: &Value, check: &mut Check) {
+    if conversion["strategy"] != "Webhook" {
+        return;
+    }
+    let (hook, at) = (&conversion["webhook"], "spec.conversion.webhook.clientConfig");
+    match Option::<WebhookClientConfig>::deserialize(&hook["clientConfig"]) {
+        Ok(Some(client)) => webhook::validate_client(at, &client, check),
+        _ => check.required(at, "required when strategy is set to Webhook"),
+    }
+    let versions = items(&hook["conversionReviewVersions"]).iter().filter_map(Value::as_str);
+    let versions: Vec<String> = versions.map(str::to_owned).collect();
+    webhook::validate_reviews("spec.conversion.webhook.conversionReviewVersions", &versions, check);
+}
+
+/// The extensions that say how values are merged must fit the type.
+fn check_merging(schema: &Value, at: &str, check: &mut Check) {
+    if let Some(map_type) = schema[MAP_TYPE].as_str() {
+        check.one_of(format!("{at}.{MAP_TYPE}"), map_type, &["atomic", "granular"]);
+    }
+    for (word, type_) in [(LIST_TYPE, "array"), (MAP_TYPE, "object")] {
+        if !schema[word].is_null() && schema["type"].as_str().is_some_and(|own| own != type_) {
+            let text = format!("must be {type_} if {word} is specified");
+            check.invalid(format!("{at}.type"), &schema["type"], text);
+        }
+    }
+    let item = &schema["items"];
+    if schema[LIST_TYPE] == "set" && item["type"] == "object" && item[MAP_TYPE] != "atomic" {
+        let text = "must be atomic as item of a list with x-kubernetes-list-type=set";
+        check.invalid(format!("{at}.items.{MAP_TYPE}"), &item[MAP_TYPE], text);
+    }
+}
+
+fn check_embedded(schema: &Value, at: &str, check: &mut Check) {
+    const EMBEDDED: &str = "x-kubernetes-embedded-resource";
+    if schema[EMBEDDED] != true {
+        return;
+    }
+    if schema["type"] != "object" {
+        let text = format!("must be object if {EMBEDDED} is true");
+        check.invalid(format!("{at}.type"), &schema["type"], text);
+    }
+    if schema[PRESERVE] != true && schema["properties"].is_null() {
+        let text = format!("must not be empty if {EMBEDDED} is true without {PRESERVE}");
+        check.required(format!("{at}.properties"), &text);
+    }
+}
+
 fn check_metadata(schema: &Value, at: &str, check: &mut Check) {
     let mut fields = schema["properties"].as_object().into_iter().flat_map(|fields| fields.keys());
     if fields.any(|name| name != "name" && name != "generateName") {
@@ -71,7 +157,8 @@ fn check_metadata(schema: &Value, at: &str, check: &mut Check) {
 }
 
 fn check_schema(schema: &Value, at: &str, check: &mut Check) {
-    const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
+    check_merging(schema, at, check);
+    check_embedded(schema, at, check);
     if schema[PRESERVE] == false {
         check.invalid(format!("{at}.{PRESERVE}"), false, "must be true or undefined");
     }

@@ -132,7 +132,9 @@ pub use binding::{
 };
 pub use container::of_ephemeral;
 pub use cron_job::is_run_of;
-pub use custom::{CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup};
+pub use custom::{
+    CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup, new_object_mistakes,
+};
 pub use definition_mistakes::new_definition_mistakes;
 pub use definitions::{Definitions, each_subschema};
 pub use deployment_hash::template_hash;

@@ -92,6 +92,15 @@ pub(super) fn dns1035_label(value: &str) -> Messages {
     too_long(value, LABEL_MAX).into_iter().chain(rule(holds, LABEL_1035)).collect()
 }
 
+/// The name of a kind: a DNS-1035 label in any case.
+pub(super) fn kind_name(value: &str) -> Messages {
+    let messages = dns1035_label(&value.to_lowercase());
+    if messages.is_empty() {
+        return messages;
+    }
+    vec![format!("may have mixed case, but should otherwise match: {}", messages.join(","))]
+}
+
 /// A segment of a path, the weakest rule: the names of roles, signers and other external names.
 pub(super) fn path_segment(value: &str) -> Messages {
     match value {

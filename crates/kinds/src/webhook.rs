@@ -159,7 +159,7 @@ fn validate_hook(at: &str, hook: &Hook<'_>, check: &mut Check) {
     validate_reviews(&format!("{at}.admissionReviewVersions"), hook.reviews, check);
 }
 
-fn validate_reviews(field: &str, versions: &[String], check: &mut Check) {
+pub(super) fn validate_reviews(field: &str, versions: &[String], check: &mut Check) {
     if versions.is_empty() {
         check.required(field, &format!("must specify one of {}", REVIEWS.join(", ")));
         return;
@@ -179,7 +179,7 @@ fn validate_reviews(field: &str, versions: &[String], check: &mut Check) {
     }
 }
 
-fn validate_client(at: &str, client: &WebhookClientConfig, check: &mut Check) {
+pub(super) fn validate_client(at: &str, client: &WebhookClientConfig, check: &mut Check) {
     match (client.url.as_deref(), &client.service) {
         (None, None) | (Some(_), Some(_)) => {
             check.required(at, "exactly one of url or service is required");

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     FieldError, KindInfo, Kinds, Reason, ServedAs, Strictness,
-    custom::Custom,
+    custom::{Custom, Purpose},
     decode,
     info::{Decoded, Nature, Pair, UpdateKind},
     lookup, pod, tidy, unsupported,
@@ -21,9 +21,6 @@ pub struct Admitted {
     /// Warnings for the author: fields that are ignored, deprecated or not acted on yet.
     pub warnings: Vec<FieldError>,
 }
-
-/// A function that reads a custom object.
-type ReadCustom = fn(&Custom, &KindInfo, Value, Strictness) -> Result<Decoded, Vec<FieldError>>;
 
 impl Kinds {
     /// Reads a value as the kind that it names: decodes it, adds the defaults and validates it.
@@ -46,14 +43,34 @@ impl Kinds {
         value: Value,
         strictness: Strictness,
     ) -> Result<Admitted, Vec<FieldError>> {
-        self.read(value, strictness, Custom::read)
+        self.read(value, strictness, |custom, info, value, strictness| {
+            custom.read(info, value, strictness, Purpose::Any)
+        })
+    }
+
+    /// As [`admit_change`](Self::admit_change), for an update of the status of `live`: the parts of
+    /// a custom object that stay the same need not fit the current schema.
+    pub fn admit_status(
+        &self,
+        live: &Object,
+        value: Value,
+        strictness: Strictness,
+    ) -> Result<Admitted, Vec<FieldError>> {
+        self.read(value, strictness, |custom, info, value, strictness| {
+            custom.read(info, value, strictness, Purpose::Status(live))
+        })
     }
 
     fn read(
         &self,
         value: Value,
         strictness: Strictness,
-        custom_as: ReadCustom,
+        custom_as: impl FnOnce(
+            &Custom,
+            &KindInfo,
+            Value,
+            Strictness,
+        ) -> Result<Decoded, Vec<FieldError>>,
     ) -> Result<Admitted, Vec<FieldError>> {
         let (info, other) = identify(self, &value).map_err(|e| vec![e])?;
         let (object, warnings) = match &info.nature {
@@ -97,7 +114,8 @@ impl Kinds {
         let (info, other) = identify(self, &value).map_err(|e| vec![e])?;
         let (updated, warnings) = match &info.nature {
             Nature::Custom(custom) => {
-                let (object, warnings) = custom.read(info, value, strictness)?;
+                let (object, warnings) =
+                    custom.read(info, value, strictness, Purpose::Update(live))?;
                 let pair = Pair::of(live, object.value(), UpdateKind::Update);
                 (custom.update(info, pair)?, warnings)
             }

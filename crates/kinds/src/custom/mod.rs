@@ -10,6 +10,7 @@
 
 mod accept;
 mod conversion;
+mod mistakes;
 mod path;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use crate::{
 pub(super) use accept::approval_problem;
 pub use accept::{CLEANUP, accept_names, mark_for_cleanup};
 pub use conversion::Conversion;
+pub use mistakes::new_object_mistakes;
 pub(crate) use version::Custom;
 pub use version::ScalePaths;
 use version::Version;
@@ -51,6 +53,19 @@ const APPLY_ORDER: u8 = 6;
 
 /// The kinds that definitions add.
 pub(crate) type CustomKinds = OrdMap<GroupKind, Arc<KindInfo>>;
+
+/// The write for which a value is read; it decides which parts are validated.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose<'a> {
+    /// A new object or a manifest. A status with a separate path is not stored, and not validated.
+    Create,
+    /// An update of this object: as `Create`, but unchanged parts are not validated.
+    Update(&'a Object),
+    /// An update of this object's status: unchanged parts are not validated.
+    Status(&'a Object),
+    /// Any write: the whole value is validated.
+    Any,
+}
 
 /// The entry of an established definition; `None` for any other object.
 pub(super) fn entry(definition: &Object) -> Option<KindInfo> {
@@ -113,7 +128,7 @@ impl Custom {
     ) -> Result<Decoded, Vec<FieldError>> {
         let mut check = Check::default();
         let named = value["apiVersion"].as_str().unwrap_or_default().to_owned();
-        let (object, warnings) = self.read(info, value, strictness)?;
+        let (object, warnings) = self.read(info, value, strictness, Purpose::Create)?;
         if let Some(version) = self.version(&named).filter(|version| !version.rules().is_empty()) {
             let mut value = object.value();
             without_status(info, &mut value);
@@ -160,6 +175,7 @@ impl Custom {
         info: &KindInfo,
         mut value: Value,
         strictness: Strictness,
+        purpose: Purpose<'_>,
     ) -> Result<Decoded, Vec<FieldError>> {
         let mut check = Check::default();
         let named = value["apiVersion"].as_str().unwrap_or_default();
@@ -181,13 +197,8 @@ impl Custom {
         }
         structural::default_fields(&mut value, version.schema());
         meta::validate(info, &metadata, &mut check);
-        structural::validate(&value, version.schema(), "", &mut check);
+        validate(info, version, &value, purpose, &mut check);
         if !check.errors.is_empty() {
-            if !version.rules().is_empty() {
-                let text = "some validation rules were not checked because the object was \
-                            invalid; correct the existing errors to complete validation";
-                check.invalid("", Value::Null, text);
-            }
             return Err(check.errors);
         }
         crate::gateway::warn_of_ignored_fields(&value, &mut check);
@@ -241,6 +252,47 @@ impl Custom {
     }
 }
 
+/// Validates a value by its schema. For an invalid value, also reports the broken rules, unless
+/// the errors are of a sort that rules cannot cope with.
+fn validate(
+    info: &KindInfo,
+    version: &Version,
+    value: &Value,
+    purpose: Purpose<'_>,
+    check: &mut Check,
+) {
+    let old = match purpose {
+        Purpose::Update(live) | Purpose::Status(live) => {
+            let mut old = live.value();
+            structural::prune(&mut old, version.schema(), true, "", &mut Vec::new());
+            structural::default_fields(&mut old, version.schema());
+            Some(old)
+        }
+        Purpose::Create | Purpose::Any => None,
+    };
+    structural::validate_change(value, old.as_ref(), version.schema(), check);
+    let ignores_status = info.status && matches!(purpose, Purpose::Create | Purpose::Update(_));
+    if ignores_status {
+        check.errors.retain(|error| error.field.split(['.', '[']).next() != Some("status"));
+    }
+    if check.errors.is_empty() || version.rules().is_empty() {
+        return;
+    }
+    if check.errors.iter().any(|e| !matches!(e.reason, Reason::Invalid | Reason::Duplicate)) {
+        let text = "some validation rules were not checked because the object was invalid; \
+                    correct the existing errors to complete validation";
+        return check.invalid("", Value::Null, text);
+    }
+    let mut value = value.clone();
+    if ignores_status {
+        without_status(info, &mut value);
+        if let Some(status) = old.as_ref().and_then(|old| old.get("status")) {
+            value["status"] = status.clone();
+        }
+    }
+    version.rules().judge(&value, old.as_ref().map_or(Ask::Alone, Ask::After), check);
+}
+
 /// Removes the status from a new object, if the kind has a separate path for the status.
 fn without_status(info: &KindInfo, value: &mut Value) {
     if let Some(map) = value.as_object_mut().filter(|_| info.status) {
@@ -276,10 +328,19 @@ fn read_metadata(
     if !value["metadata"].is_object() {
         value["metadata"] = json!({});
     }
+    // Unknown fields are reported together with those in the rest of the object.
+    let is_strict = matches!(strictness, Strictness::Strict);
+    let strictness = if is_strict { Strictness::Warn } else { strictness };
     let read = decode::shaped::<ObjectMeta>(value["metadata"].take(), strictness);
     let (metadata, warnings) =
         read.map_err(|errors| errors.into_iter().map(below).collect::<Vec<_>>())?;
-    check.warnings.extend(warnings.into_iter().map(below));
+    for found in warnings.into_iter().map(below) {
+        if is_strict && found.reason == Reason::Unknown {
+            check.errors.push(found);
+        } else {
+            check.warnings.push(found);
+        }
+    }
     let typed = ObjectMeta::deserialize(&metadata).unwrap_or_default();
     value["metadata"] = metadata;
     Ok(typed)

@@ -8,6 +8,7 @@
 
 mod rules;
 mod shape;
+mod strict;
 mod validate;
 
 #[cfg(test)]
@@ -19,7 +20,8 @@ use crate::field::join;
 
 pub(super) use rules::{Ask, Rules};
 pub(super) use shape::is_structural;
-pub(super) use validate::validate;
+pub(super) use strict::validate_strictly;
+pub(super) use validate::{validate, validate_change};
 
 /// The fields that an embedded object keeps even when its schema lacks them.
 const OF_EVERY_OBJECT: [&str; 3] = ["apiVersion", "kind", "metadata"];
@@ -88,11 +90,15 @@ pub(super) fn default_fields(value: &mut Value, schema: &Value) {
                     None => {}
                 }
             }
-            for (key, value) in map.iter_mut() {
-                if let Some(inner) = field(schema, key) {
-                    default_fields(value, inner);
+            map.retain(|key, value| {
+                let Some(inner) = field(schema, key) else { return true };
+                if value.is_null() && !flag(inner, "nullable") && inner.get("type").is_some() {
+                    let Some(default) = inner.get("default") else { return false };
+                    *value = default.clone();
                 }
-            }
+                default_fields(value, inner);
+                true
+            });
         }
         Value::Array(items) => {
             if let Some(inner) = schema.get("items") {

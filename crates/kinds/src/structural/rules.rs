@@ -243,7 +243,8 @@ impl Reader<'_> {
         let reason = rule_text.reason.as_deref().unwrap_or("FieldValueInvalid");
         let known = REASONS.iter().find(|(name, _)| *name == reason).map(|(_, reason)| *reason);
         if known.is_none() {
-            let names = REASONS.map(|(name, _)| name);
+            let mut names = REASONS.map(|(name, _)| name);
+            names.sort_unstable();
             self.check.not_supported(format!("{at}.reason"), reason, &names);
         }
         let path = match rule_text.field_path.is_empty() {

@@ -50,7 +50,8 @@ fn level(map: &Map<String, Value>, position: SchemaPosition, at: &str, check: &m
     if map.get("type").is_some_and(|kind| kind == "array") && !map.contains_key("items") {
         check.required(format!("{at}.items"), "must be specified");
     }
-    if map.contains_key("properties") && map.contains_key("additionalProperties") {
+    if map.contains_key("properties") && map.get("additionalProperties").is_some_and(|v| v != true)
+    {
         let text = "additionalProperties and properties are mutual exclusive";
         check.forbidden(format!("{at}.additionalProperties"), text);
     }
@@ -86,8 +87,9 @@ fn has_type(map: &Map<String, Value>, position: SchemaPosition, at: &str, check:
     match map.get("type").and_then(Value::as_str).filter(|kind| !kind.is_empty()) {
         Some(kind) => check.one_of(at, kind, &TYPES),
         None if flag_of(map, "x-kubernetes-int-or-string") => {}
-        None if flag_of(map, "x-kubernetes-preserve-unknown-fields")
-            && !matches!(position, SchemaPosition::Root) => {}
+        None if flag_of(map, "x-kubernetes-preserve-unknown-fields") => {}
+        // The reference is reported instead.
+        None if map.contains_key("$ref") => {}
         None => {
             let text = match position {
                 SchemaPosition::Root => "must not be empty at the root",
@@ -114,17 +116,27 @@ fn list_keys(map: &Map<String, Value>, at: &str, check: &mut Check) {
             check.required(field, "must not be empty if x-kubernetes-list-type is map")
         }
         (Some("map"), Some(keys)) => {
-            let items = map.get("items").and_then(|items| items.get("properties"));
-            for (i, key) in keys.iter().enumerate() {
-                let known =
-                    key.as_str().is_some_and(|key| items.is_some_and(|p| p.get(key).is_some()));
-                if !known {
-                    let text = "must name a property of the items";
-                    check.invalid(format!("{field}[{i}]"), key, text);
-                }
+            let items = map.get("items").unwrap_or(&Value::Null);
+            let known =
+                |key: &Value| key.as_str().is_some_and(|key| !items["properties"][key].is_null());
+            if keys.iter().all(known) {
+                return;
+            }
+            if items["type"] == "object" {
+                check.invalid(field, keys, "entries must all be names of item properties");
+            } else {
+                let text = "must be object if parent array's x-kubernetes-list-type is map";
+                check.invalid(format!("{at}.items.type"), &items["type"], text);
             }
         }
-        (_, Some(_)) => check.forbidden(field, "only for x-kubernetes-list-type map"),
+        (_, Some(_)) => {
+            let field = format!("{at}.x-kubernetes-list-type");
+            let text = "must be map if x-kubernetes-list-map-keys is non-empty";
+            match list {
+                Some(list) => check.invalid(field, list, text),
+                None => check.required(field, text),
+            }
+        }
         _ => {}
     }
 }

@@ -106,7 +106,7 @@ fn alternatives_are_counted() {
     );
     let any = json!({ "anyOf": [{ "enum": ["x"] }, { "type": "integer" }] });
     assert!(words(&any, json!("x")).is_empty());
-    assert_eq!(words(&any, json!("y")).len(), 1);
+    assert_eq!(words(&any, json!("y")).len(), 2);
     assert!(words(&json!({ "not": { "required": ["b"] } }), json!({})).is_empty());
     assert_eq!(words(&json!({ "not": { "required": ["b"] } }), json!({ "b": 1 })).len(), 1);
 }
