@@ -5,7 +5,7 @@ use axum::{
     body::Bytes,
     http::{HeaderMap, StatusCode, header},
 };
-use kinds::{FieldError, Strictness};
+use kinds::{FieldError, Reason, Strictness};
 use serde_json::Value;
 
 use super::Ask;
@@ -68,6 +68,14 @@ fn read(headers: &HeaderMap, bytes: &Bytes, kind: &str) -> Result<BodyValue, Fai
 
 /// Gives a value without `apiVersion` and `kind` those of its path, and refuses other ones.
 pub(super) fn identify(ask: &Ask, value: &mut Value) -> Result<(), Failure> {
+    let kind = value["kind"].as_str().unwrap_or_default();
+    let is_other = !kind.is_empty() && ask.info.kind != kind;
+    if is_other && ask.info.is_custom() && value["apiVersion"] == ask.api_version.as_str() {
+        let detail = format!("Invalid value: {kind:?}: must be {}", ask.info.kind);
+        let error = FieldError { field: "kind".to_owned(), reason: Reason::Invalid, detail };
+        let name = value["metadata"]["name"].as_str().unwrap_or_default();
+        return Err(Failure::not_valid((kind, &ask.info.group), name, &[error]));
+    }
     typed_as(value, &ask.api_version, &ask.info.kind)
 }
 

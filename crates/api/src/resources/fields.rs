@@ -104,8 +104,10 @@ fn requirement(
             _ if info.resource() == "jobs.batch" => {
                 format!("field label {field:?} not supported for Job")
             }
-            true => format!("{field:?} is not a known field selector: only {known}"),
-            false => format!("field label not supported: {field}"),
+            true if !info.is_custom() => {
+                format!("{field:?} is not a known field selector: only {known}")
+            }
+            _ => format!("field label not supported: {field}"),
         };
         return Err(Failure::bad_request(text));
     }

@@ -36,6 +36,7 @@ mod commit;
 mod component;
 mod conversion;
 mod delete;
+mod error_paths;
 mod fields;
 mod list;
 mod options;

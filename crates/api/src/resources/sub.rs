@@ -17,8 +17,11 @@ use super::{
 };
 use crate::{
     Api, Failure,
-    patch::{Patch, Schema},
-    resources::{options::is_apply, refusal::not_admitted},
+    patch::{Patch, PatchError, Schema},
+    resources::{
+        options::is_apply,
+        refusal::{failure, not_admitted},
+    },
 };
 
 /// Most attempts at an eviction that meets other writes: each attempt reads the newest state.
@@ -165,8 +168,9 @@ async fn rescale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
             Some((patch, _)) => patched_scale(ask, live, patch)?,
             None => as_scale(ask, body::decode(&ask.headers, &ask.body, "Scale")?)?,
         };
-        let replicas = scale["spec"]["replicas"].as_i64().unwrap_or_default();
-        if replicas < 0 {
+        let replicas = replicas_of(ask, &scale)?;
+        // A custom object reports a negative number at its own path.
+        if replicas < 0 && !ask.info.is_custom() {
             return Err(negative(&ask.resource.name, replicas));
         }
         match is_apply(ask) {
@@ -181,6 +185,25 @@ async fn rescale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     let warnings = patch.map(|(_, warnings)| warnings).unwrap_or_default();
     let object = conversion::shown(api, ask, &written.object).await?;
     Ok(warning::warn(shape.value(StatusCode::OK, &scale_of(ask, &object)), &warnings))
+}
+
+/// The replicas that a Scale asks for. Only an absent number means zero.
+fn replicas_of(ask: &Ask, scale: &Value) -> Result<i64, Failure> {
+    let spec = &scale["spec"];
+    let replicas = match &spec["replicas"] {
+        Value::Null => (spec.is_object() || spec.is_null()).then_some(0),
+        number => number.as_i64().filter(|number| i32::try_from(*number).is_ok()),
+    };
+    replicas.ok_or_else(|| {
+        let why = "spec.replicas must be a 32-bit integer".to_owned();
+        if ask.verb == "patch" {
+            return failure(PatchError::Invalid {
+                value: json!({ "spec": spec }).to_string(),
+                why,
+            });
+        }
+        Failure::bad_request(format!("Scale in version \"v1\" cannot be handled as a Scale: {why}"))
+    })
 }
 
 /// An object with the values of a Scale.

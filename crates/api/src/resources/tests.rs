@@ -2,6 +2,7 @@
 
 mod commits;
 mod custom;
+mod custom_mistakes;
 mod documents;
 mod going;
 mod lists;

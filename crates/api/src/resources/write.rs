@@ -11,6 +11,7 @@ use super::{
     Ask,
     answer::Shape,
     body, books, commit, conversion,
+    error_paths::ErrorPaths,
     options::{self, WriteOptions},
     patching,
     propose::{self, WriteResult},
@@ -209,9 +210,10 @@ async fn prepare(
         keep_rest(&mut value, ask.shown(&*conversion::shown(api, ask, live).await?));
     }
     let name = value["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    let paths = ErrorPaths::of(&ask.info, &value);
     let refused = |errors: Vec<FieldError>| match ask.verb {
-        "patch" => patching::not_admitted(ask, &name, errors),
-        _ => not_admitted(&ask.info, &name, errors),
+        "patch" => patching::not_admitted(ask, &name, paths.rename(errors)),
+        _ => not_admitted(&ask.info, &name, paths.rename(errors)),
     };
     let converted = conversion::to_stored(api, ask, view, (value, live), strictness).await?;
     let conversion::StoredForm { mut value, api_version, warnings } = converted.map_err(refused)?;
@@ -221,7 +223,7 @@ async fn prepare(
     let admit = |value: Value, strictness: Strictness| match onto {
         Onto::Nothing => view.kinds().admit(value, strictness),
         Onto::All(live) => view.kinds().replace(live, value, strictness),
-        Onto::Status(_) => view.kinds().admit_change(value, strictness),
+        Onto::Status(live) => view.kinds().admit_status(live, value, strictness),
     };
     let is_hooked = policy::webhooks::concerns(view, info);
     let unread = is_hooked.then(|| value.clone());
@@ -247,13 +249,14 @@ async fn prepare(
     }
     let mut admitted = admitted.map_err(refused)?;
     admitted.warnings.splice(0..0, warnings);
+    let mut mistakes = kinds::new_object_mistakes(info, live, &admitted.object);
     // A status is validated later, together with the rest of the live object.
     if !matches!(onto, Onto::Status(_)) {
         view.kinds().judge(live, &admitted.object).map_err(refused)?;
-        let mistakes = kinds::new_definition_mistakes(live, &admitted.object);
-        if !mistakes.is_empty() {
-            return Err(refused(mistakes));
-        }
+        mistakes.extend(kinds::new_definition_mistakes(live, &admitted.object));
+    }
+    if !mistakes.is_empty() {
+        return Err(refused(mistakes));
     }
     let mut admission = admission::validate(&attempt, &admitted.object, dry_run)?;
     admission.warnings.append(&mut webhook_warnings);
