@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// Folders whose files are read by listing the folder, and the file with the code that does so.
 const LISTED: &[(&str, &str)] = &[
-    ("tests/applications", "tests/applications/main.rs"),
+    ("tests/applications", "tests/applications/mod.rs"),
     ("tests/oracle", "crates/kinds/src/tests.rs"),
     ("tests/harness", "tests/pods/node.rs"),
     ("tests/scripts", "crates/sim/tests/scripts.rs"),
@@ -24,10 +24,10 @@ const LISTED: &[(&str, &str)] = &[
     ("tests/go/clients", "tests/clients/go.rs"),
     ("tests/go/kubectl", "tests/kubectl/world.rs"),
     ("tests/go/kubernetes-says", "tests/kubernetes/program.rs"),
-    ("tests/kubernetes/manifests", "tests/kubernetes/main.rs"),
+    ("tests/kubernetes/manifests", "tests/kubernetes/mod.rs"),
     ("tests/clients/python", "tests/clients/environment.rs"),
     ("tests/kubectl/traces", "tests/kubectl/traces.rs"),
-    ("tests/kustomize/layouts", "tests/kustomize/main.rs"),
+    ("tests/kustomize/layouts", "tests/kustomize/mod.rs"),
 ];
 
 /// Files of `tests/` that people or the gate start directly.

@@ -13,7 +13,7 @@ use std::{
     time::Instant,
 };
 
-use crate::servers::{DEADLINE, World};
+use super::servers::{DEADLINE, World};
 
 /// The folder of the module.
 const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/go");

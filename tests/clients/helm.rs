@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::servers::World;
+use super::servers::World;
 
 /// The machine's own Helm, or the one that `tests/run prepare` gets.
 fn helm() -> Option<PathBuf> {

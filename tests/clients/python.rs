@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use crate::{
+use super::{
     environment::{SOURCE, environment},
     servers::World,
 };

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     drill::{answers_of, ask, ids, service, service_address},
     world::{CALM, NAMESPACE, World, deployment, until},
 };
@@ -106,7 +106,7 @@ fn a_cluster_goes_on_from_its_backup_and_nodes_keep_what_they_run() {
     assert_eq!(uid(&list(&w, 2)), uid(&list(&w, 1)), "the new server has what the backup had");
     let (bad, good) = answers_of(&w, asking);
     assert_eq!(bad, Vec::<String>::new(), "of {good} that went well");
-    let web_of = |found: &[(u8, crate::world::Container)]| {
+    let web_of = |found: &[(u8, super::world::Container)]| {
         ids(found).into_iter().filter(|id| ids(&w.ids(&[2, 3], "shop/web")).contains(id)).count()
     };
     assert_eq!(web_of(&before), 8, "four pods, each with its sandbox");

@@ -8,7 +8,7 @@ use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::world::World;
+use super::world::World;
 
 /// A namespace in which writes are no commits: they only go to the log.
 pub(crate) const LAB: &str = r#"{"apiVersion": "v1", "kind": "Namespace",

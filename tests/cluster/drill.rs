@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Child};
 
 use serde_json::json;
 
-use crate::world::{CALM, Container, IMAGE, NAMESPACE, World, deployment, run, until};
+use super::world::{CALM, Container, IMAGE, NAMESPACE, World, deployment, run, until};
 
 /// Fewest requests to the Service before, while and after its cluster is lost.
 const ASKED_MIN: usize = 80;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     look::{Pod, container, pods, workload},
     world::{CALM, NAMESPACE, World, run, service, until},
 };

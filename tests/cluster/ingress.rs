@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::{
+use super::{
     look::{pods, why},
     world::{CALM, NAMESPACE, World, deployment, service, until},
 };

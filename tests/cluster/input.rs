@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::world::{CALM, NAMESPACE, World, run, until};
+use super::world::{CALM, NAMESPACE, World, run, until};
 
 /// Most memory of a server while it reads the inputs below: twice the largest allowed commit, and
 /// the debug build itself.

@@ -11,7 +11,7 @@ use mainstay::{
     trust::{KeyFiles, Validity},
 };
 
-use crate::world::{CALM, NAMESPACE, World, deployment, throughout, until};
+use super::world::{CALM, NAMESPACE, World, deployment, throughout, until};
 
 fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use mainstay::trust::root_hashes;
 use serde_json::{Value, json};
 
-use crate::world::{CALM, NAMESPACE, World, deployment, until};
+use super::world::{CALM, NAMESPACE, World, deployment, until};
 
 /// `mainstay keys` on a node's server.
 fn keys(w: &World, node: u8, args: &[&str]) -> Value {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mainstay::node::seen::labels;
 use serde_json::{Value, json};
 
-use crate::world::{Container, IMAGE, World, run, until};
+use super::world::{Container, IMAGE, World, run, until};
 
 /// A pod with a running sandbox on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{
+use super::{
     servers::servers,
     traffic::Traffic,
     world::{NAMESPACE, World, deployment, until},
@@ -53,7 +53,7 @@ fn servers_come_go_and_move_under_writes() {
         let moves = if w.some_leader() == 4 { 5 } else { 4 };
         let new = World::address(99);
         w.stop_server(moves);
-        crate::world::run(w.inside(moves, &["ip", "addr", "add", &new, "dev", "eth0"]));
+        super::world::run(w.inside(moves, &["ip", "addr", "add", &new, "dev", "eth0"]));
         let file = w.server_dir(moves).join("server.yaml");
         let mut config: serde_json::Value =
             serde_yaml::from_slice(&fs::read(&file).unwrap()).unwrap();

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, process::Command, time::Duration};
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     look::{
         Answers, Pod, addresses, asks_from, container, each_answers, events, folders, is_ready,
         nothing_left, pods, sandboxes, settles, workload,

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, process::Command, thread};
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     client::Client,
     drill::lose_servers,
     look::{pods, workload},

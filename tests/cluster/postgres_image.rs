@@ -11,7 +11,7 @@ use std::{
 
 use mainstay::agent::image;
 
-use crate::world::run;
+use super::world::run;
 
 /// The name of the image. Its entrypoint is `sh -ec`, so the first argument is a script.
 pub(crate) const IMAGE: &str = "mainstay.test/postgres:1";

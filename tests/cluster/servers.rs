@@ -8,7 +8,7 @@ use std::{
 use k8s_openapi::jiff::Timestamp;
 use mainstay::node::seen::labels;
 
-use crate::world::{CALM, Container, NAMESPACE, World, deployment, run, service, until};
+use super::world::{CALM, Container, NAMESPACE, World, deployment, run, service, until};
 
 /// The guarantee: writes work again within this time after the death of a leader.
 const RESUME: Duration = Duration::from_secs(3);

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io::Read, process::Stdio, time::Duration};
 
 use serde_json::json;
 
-use crate::{
+use super::{
     look::{Pod, asks, asks_from, differs, each_answers, events, get_from, pods, settles, why},
     world::{CALM, NAMESPACE, World, deployment, run, service, throughout, until, within},
 };

@@ -10,7 +10,7 @@ use std::{
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-use crate::world::{CALM, NAMESPACE, World, deployment, run, throughout, until};
+use super::world::{CALM, NAMESPACE, World, deployment, run, throughout, until};
 
 /// The condition of the source: status and reason.
 fn source_ready(w: &World) -> Option<(String, String)> {
@@ -161,7 +161,7 @@ const SERVE: &str = "MAINSTAY_TEST_SERVE_GIT";
 
 #[test]
 fn commits_come_over_http_at_once_by_a_signed_hook() {
-    let test = "source::commits_come_over_http_at_once_by_a_signed_hook";
+    let test = &fixture::test_name();
     if let Ok(port_file) = std::env::var(SERVE) {
         return serve_git(Path::new(&port_file));
     }
@@ -220,12 +220,9 @@ fn commits_come_over_http_at_once_by_a_signed_hook() {
     w.healthy(1, &second);
 }
 
-#[path = "../../crates/git/src/tests/server.rs"]
-mod http_server;
-
 /// Serves the repositories beside `port_file` until the process is killed.
 fn serve_git(port_file: &Path) {
-    let server = http_server::HttpServer::start(port_file.parent().unwrap(), None);
+    let server = crate::git_server::HttpServer::start(port_file.parent().unwrap(), None);
     fs::write(port_file.with_extension("new"), server.port.to_string()).unwrap();
     fs::rename(port_file.with_extension("new"), port_file).unwrap();
     assert!(server.url("x").starts_with("http://"));

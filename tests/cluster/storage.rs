@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::world::{CALM, NAMESPACE, World, until};
+use super::world::{CALM, NAMESPACE, World, until};
 
 /// A ConfigMap with this many bytes; large ones fill a log quickly.
 pub(crate) fn config_map(name: &str, bytes: usize) -> String {

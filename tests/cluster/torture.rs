@@ -14,7 +14,7 @@ use std::{
 use k8s_openapi::jiff::SignedDuration;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
-use crate::{
+use super::{
     members::STEADY,
     storage::config_map,
     traffic::Traffic,

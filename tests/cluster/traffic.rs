@@ -17,7 +17,7 @@ use mainstay::{
 };
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     client::{Client, LAB},
     world::{World, until},
 };

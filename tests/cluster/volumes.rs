@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     look::{container, pods, workload},
     world::{CALM, NAMESPACE, World, until},
 };

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     look::{Pod, container, events, nothing_left, pods, why, workload},
     world::{CALM, NAMESPACE, World, run, throughout, until},
 };

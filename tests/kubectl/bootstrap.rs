@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::{
+use super::{
     git_server::HttpServer,
     ssh_server::Sshd,
     world::{free_port, git, kubectls, until},

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use crate::world::{World, git, kubectls};
+use super::world::{World, git, kubectls};
 
 /// Pushes a branch with one more file than `main`; returns the branch's tip.
 fn branch(world: &World, name: &str, file: &str, text: &str) -> String {

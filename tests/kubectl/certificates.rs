@@ -6,7 +6,7 @@ use std::fs;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 #[test]
 fn a_certificate_that_was_approved_is_signed_and_lets_its_holder_in() {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 /// The first version that asks for all groups at once: older versions send a request for each
 /// group.

@@ -6,7 +6,7 @@ use std::{fmt::Write, fs, path::Path, thread, time::Duration};
 use expect_test::expect_file;
 use regex::Regex;
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 /// A manifest with details that a program must not change: comments, quotes, the order of fields.
 const SHOP: &str = "\

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::world::{World, git, kubectls, repository};
+use super::world::{World, git, kubectls, repository};
 
 /// So few addresses that Services compete for them: the order of creation matters.
 const NARROW: &str = "network: {serviceCidr: 10.99.0.0/26}\nwrites: refuse\n";

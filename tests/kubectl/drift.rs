@@ -1,7 +1,7 @@
 //! An object of Git that a person deletes in the cluster comes back, and the correction is
 //! recorded.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 const POD: &str = "\
 apiVersion: v1

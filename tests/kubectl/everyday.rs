@@ -1,6 +1,6 @@
 //! Everyday commands, with each kubectl of this machine.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 const MAP: &str = "\
 apiVersion: v1

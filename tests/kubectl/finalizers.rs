@@ -1,7 +1,7 @@
 //! Finalizers that operators set on objects of Git: they stay on the live object, and a deletion
 //! waits for them.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 const SITE: &str = "\
 apiVersion: v1

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use crate::world::{World, git, kubectls};
+use super::world::{World, git, kubectls};
 
 fn mainstay(world: &World, args: &[&str]) -> (String, Option<i32>) {
     let output = world.asks(args);

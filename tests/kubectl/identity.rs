@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::world::{Server, World, kubectls};
+use super::world::{Server, World, kubectls};
 
 /// A provider of OpenID Connect: two documents over TLS, and a key that signs tokens.
 struct Provider {

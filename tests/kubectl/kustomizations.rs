@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use expect_test::expect_file;
 
-use crate::{
+use super::{
     commits::typed,
     world::{World, git, kubectls},
 };

@@ -15,7 +15,7 @@ use axum::{
 };
 use serde_json::Value;
 
-use crate::world::{World, git, kubectls};
+use super::world::{World, git, kubectls};
 
 const TOKEN: &str = "glpat-canary-4711";
 const SECRET: &str = "hook-canary-4712";

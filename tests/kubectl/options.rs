@@ -1,7 +1,7 @@
 //! Annotations of other tools for applying and pruning have the effect that users of those tools
 //! know.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 /// A ConfigMap with one annotation.
 fn map(name: &str, annotation: &str, text: &str) -> String {

@@ -1,7 +1,7 @@
 //! Objects that programs create in a namespace of Git: they make no commits, and are deleted with
 //! their owner.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 fn map(name: &str, metadata: &str) -> String {
     format!(

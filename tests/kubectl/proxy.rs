@@ -12,7 +12,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, rustls::ClientConfig, rustls::pki_types::ServerName};
 
-use crate::world::Server;
+use super::world::Server;
 
 /// One request, as the proxy received it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 
 use mainstay::git::embedded::{HookResult, guard};
 
-use crate::{
+use super::{
     git_server::HttpServer,
     world::{World, git, kubectls},
 };

@@ -4,7 +4,7 @@ use std::{fmt::Write, fs};
 
 use serde_json::json;
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 /// A Deployment that never gets a pod, as there is no node.
 const BAD: &str = "\

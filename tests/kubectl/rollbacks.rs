@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::world::{World, git, kubectls};
+use super::world::{World, git, kubectls};
 
 /// A Deployment in `default`. No node exists, so it is only ready without replicas.
 fn deployment(name: &str, replicas: u32, image: &str) -> String {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use expect_test::expect_file;
 
-use crate::{
+use super::{
     commits::typed,
     world::{World, kubectls},
 };

@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 const TEST: &str = "\
 apiVersion: v1

@@ -1,7 +1,7 @@
 //! Autoscalers scale workloads without `replicas` in Git, and make no commits; people change
 //! `replicas` in Git.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 const WEB: &str = "\
 apiVersion: v1

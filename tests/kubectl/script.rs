@@ -21,7 +21,7 @@ use std::{
 
 use regex::Regex;
 
-use crate::world::{DEADLINE, World, kubectls};
+use super::world::{DEADLINE, World, kubectls};
 
 /// While outputs are being recorded: how long a repeated command may take to print the output that
 /// is recorded already.

@@ -9,7 +9,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 
-use crate::world::{World, kubectls, repository};
+use super::world::{World, kubectls, repository};
 
 /// The secret value; tests search all files for it.
 const CANARY: &str = "yellow-canary-7319";

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{
+use super::{
     sealed::Sealed,
     world::{World, kubectls},
 };

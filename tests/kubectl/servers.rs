@@ -1,7 +1,7 @@
 //! Any server accepts a write, and all servers give the same answers; clients of a server that
 //! stops are not left waiting.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 fn map(name: &str) -> String {
     format!(

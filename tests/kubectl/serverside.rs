@@ -1,6 +1,6 @@
 //! Server-side apply of objects that Git owns: the field manager of each field is kept.
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 fn settings(data: &str) -> String {
     format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings}}\ndata: {data}\n")

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::world::{World, kubectls};
+use super::world::{World, kubectls};
 
 /// The address of a new Service of type LoadBalancer.
 fn new_address(world: &World, at: usize, name: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use crate::{
+use super::{
     git_server::HttpServer,
     world::{World, git, kubectls, repository},
 };

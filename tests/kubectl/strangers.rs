@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
 
-use crate::world::{DEADLINE, Server, World, kubectls};
+use super::world::{DEADLINE, Server, World, kubectls};
 
 /// Number of connections of each sort.
 const EACH: usize = 300;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::world::{DEADLINE, World, repository};
+use super::world::{DEADLINE, World, repository};
 
 #[test]
 fn a_server_whose_background_task_panics_exits() {

@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     sources::{Team, map, stuck},
     world::{World, git, kubectls},
 };

@@ -12,7 +12,7 @@ use std::{
 
 use expect_test::expect_file;
 
-use crate::{
+use super::{
     proxy::{Proxy, Seen},
     script::{RECORDED, version, words},
     world::{World, kubectls},

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use crate::world::{World, git, kubectls, repository};
+use super::world::{World, git, kubectls, repository};
 
 /// Creates a key; returns the path of the private key.
 pub(crate) fn key(dir: &Path, name: &str) -> PathBuf {

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::{
+use super::{
     sources::{TEAM, Team, map, stuck},
     trust,
     world::{World, git, kubectls},

@@ -4,7 +4,7 @@ use std::fs;
 
 use expect_test::expect;
 
-use crate::world::{World, git, kubectls};
+use super::world::{World, git, kubectls};
 
 /// Runs a verb; returns its stdout, its stderr and its exit code.
 fn asks(world: &World, args: &[&str]) -> (String, String, Option<i32>) {

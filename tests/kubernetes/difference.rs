@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mainstay::kinds::{self, FieldError, Kinds, Strictness};
 use serde_json::{Value, json};
 
-use crate::program::Answer;
+use super::program::Answer;
 
 /// The uid that both sides give a new object.
 const UID: &str = "00000000-0000-0000-0000-000000000001";

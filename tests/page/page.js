@@ -1,5 +1,5 @@
 'use strict';
-// What a person does with the web page, against a live cluster: tests/page/main.rs starts both.
+// What a person does with the web page, against a live cluster: tests/page/mod.rs starts both.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');

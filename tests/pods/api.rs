@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     kubectl::{self, Kubectl, Protocol},
     world::{self, CALM, NAMESPACE, World, until},
 };

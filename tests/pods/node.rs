@@ -1,7 +1,11 @@
 //! A node of its own for a test: namespaces with a dockerd, created and removed by
 //! `tests/harness/cluster.sh`.
 
-use std::{process::Command, time::Duration};
+use std::{
+    process::Command,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use bollard::{
     Docker,
@@ -23,7 +27,7 @@ const INSIDE: &str = "MAINSTAY_TEST_INSIDE";
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Runs a test inside a node of its own: the outer process creates the node, and runs the same test
-/// again inside.
+/// again inside. `test` must be its full name, as `fixture::test_name` gives it.
 pub(crate) fn inside(test: &str, body: impl Future<Output = ()>) {
     if std::env::var(INSIDE).is_ok() {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
@@ -33,7 +37,7 @@ pub(crate) fn inside(test: &str, body: impl Future<Output = ()>) {
         fixture::skip(test, fixture::Missing::Setup, missing);
         return;
     }
-    let node = Node::up(test);
+    let node = Node::up();
     let exe = std::env::current_exe().unwrap();
     let status = node
         .command(&["exec", "1", exe.to_str().unwrap(), "--exact", test, "--nocapture"])
@@ -64,8 +68,10 @@ struct Node {
 }
 
 impl Node {
-    fn up(test: &str) -> Self {
-        let node = Self { name: format!("mp{}{}", std::process::id(), test.len()) };
+    fn up() -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let count = COUNT.fetch_add(1, Ordering::Relaxed);
+        let node = Self { name: format!("mp{}x{count}", std::process::id()) };
         let status = node.command(&["up", "1"]).status().unwrap();
         assert!(status.success(), "the node did not come up");
         node

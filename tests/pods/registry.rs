@@ -13,7 +13,7 @@ use mainstay::{
 };
 use serde_json::{Value, json};
 
-use crate::{Agent, is_running, node, pod, waits_for};
+use super::{Agent, is_running, node, pod, waits_for};
 
 const PORT: u16 = 5055;
 const USER: (&str, &str) = ("ada", "hunter2");
@@ -87,7 +87,7 @@ fn a_private_image_is_pulled_as_who_the_pod_names() {
     let Some(program) = program() else {
         return fixture::skip(test, fixture::Missing::Setup, "needs docker-registry");
     };
-    node::inside(test, async move {
+    node::inside(&fixture::test_name(), async move {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let _registry = start(&program, dir.path());

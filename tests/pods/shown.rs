@@ -15,7 +15,7 @@ const IMAGE: &str = "mainstay.test/words:1";
 
 #[test]
 fn the_files_of_an_image_are_a_volume() {
-    node::inside("shown::the_files_of_an_image_are_a_volume", async {
+    node::inside(&fixture::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let engine =

@@ -11,7 +11,7 @@ use flate2::read::GzDecoder;
 use mainstay::{agent::image, trust::KeyFiles};
 use serde_json::Value;
 
-use crate::{
+use super::{
     promises::{archives, release},
     record,
     servers::{holds_what_it_held, issue},

@@ -1,8 +1,8 @@
 //! Names and fields that users' programs rely on: each file of a release's folder lists the
 //! promises of that release, one per line. Every line must be true of this build.
 //!
-//! `RELEASE=name cargo test --test stored` writes the folder `name` from this build instead, with
-//! the archives.
+//! `RELEASE=name cargo test --test integration stored::` writes the folder `name` from this build
+//! instead, with the archives.
 
 use std::{
     collections::BTreeSet,

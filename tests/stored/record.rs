@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 use flate2::{Compression, write::GzEncoder};
 use serde_json::{Value, json};
 
-use crate::world::{CALM, IMAGE, NAMESPACE, World, run, service, until};
+use super::world::{CALM, IMAGE, NAMESPACE, World, run, service, until};
 
 /// The paths of the recorded lists: all kinds whose objects keep their identity.
 const LISTED: [&str; 9] = [

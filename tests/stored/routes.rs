@@ -7,7 +7,7 @@ use axum::{body::Bytes, http::Request};
 use kube::{Client, client::Body};
 use serde_json::Value;
 
-use crate::{
+use super::{
     promises::keep,
     servers::{Stored, ask, block_on},
 };

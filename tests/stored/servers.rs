@@ -29,7 +29,7 @@ use mainstay::{
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::promises::archives;
+use super::promises::archives;
 
 /// The path of the list for each kind in `names.txt`.
 const PATHS: [(&str, &str); 8] = [

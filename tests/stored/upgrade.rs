@@ -16,7 +16,7 @@ use std::{
 use mainstay::state::LOG_VERSION;
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     record::get,
     world::{CALM, DISK_OF_OTHERS, IMAGE, NAMESPACE, World, deployment, service, until},
 };

@@ -10,7 +10,7 @@ use std::{
 use mainstay::agent::image;
 use serde_json::{Value, json};
 
-use crate::world::{DEADLINE, World, run};
+use super::world::{DEADLINE, World, run};
 
 /// An image with a shell, curl, tar and a few tools of this machine.
 pub(crate) const IMAGE: &str = "mainstay.test/shell:1";

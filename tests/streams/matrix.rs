@@ -5,7 +5,7 @@ use std::{io::Write, process::Stdio};
 
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     kubectl::{self, Kubectl, Outcome, Protocol},
     world::{self, CALM, World, until},
 };

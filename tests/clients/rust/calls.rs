@@ -28,7 +28,7 @@ use kube::{
 use serde_json::json;
 
 use super::{NAMESPACE, client_of, refusal, runtime, until};
-use crate::servers::World;
+use crate::clients::servers::World;
 
 fn map(name: &str, word: &str) -> ConfigMap {
     serde_json::from_value(json!({

@@ -16,7 +16,7 @@ use kube::{
 use serde_json::json;
 
 use super::{NAMESPACE, client_of, runtime, until};
-use crate::servers::World;
+use crate::clients::servers::World;
 
 const FINALIZER: &str = "example.org/copies";
 

@@ -24,7 +24,7 @@ use tokio::{
     sync::watch,
 };
 
-use crate::servers::{DEADLINE, Server, World};
+use crate::clients::servers::{DEADLINE, Server, World};
 
 /// The namespace in which writes make no commits.
 const NAMESPACE: &str = "free";

@@ -22,7 +22,7 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 
 use super::{Door, LOOK, NAMESPACE, client, runtime, until};
-use crate::servers::{World, until as until_now};
+use crate::clients::servers::{World, until as until_now};
 
 /// Number of changes of each object before its deletion.
 const CHANGES: usize = 3;

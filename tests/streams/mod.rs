@@ -1,15 +1,12 @@
 //! Logs, exec, attach, cp, port-forward and proxies with a real kubectl, through a server on
 //! another node than the pod's. Each protocol of kubectl is tested. Needs root, dockerd, rustc and
-//! kubectl; without them the tests print a notice and pass.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! kubectl; without them the tests are skipped.
 
-#[path = "../clients/environment.rs"]
-mod environment;
-mod kubectl;
+pub(crate) mod kubectl;
 mod matrix;
-#[path = "../cluster/world.rs"]
-#[allow(dead_code, reason = "shared with the tests of clusters, which use all of it")]
-mod world;
+
+use crate::clients::environment;
+use crate::cluster::world;
 
 use std::{io::Write, process::Stdio, time::Duration};
 

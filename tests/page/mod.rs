@@ -1,28 +1,18 @@
 //! The web page in a real browser, against a `mainstay dev` cluster. Needs root, dockerd, git,
 //! rustc, node and Chromium, and the packages of `package.json`, which `tests/run prepare`
-//! installs; without them the test prints a notice and passes.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! installs; without them the test is skipped.
 
-#[path = "../observe/cluster.rs"]
-#[allow(dead_code, reason = "shared with tests/observe")]
-mod cluster;
-#[path = "../pods/node.rs"]
-#[allow(dead_code, reason = "shared with tests/pods")]
-mod node;
+use crate::observe::cluster;
+use crate::pods::node;
 
 use std::{
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    time::Duration,
 };
 
 use self::cluster::Cluster;
 
-/// Long, as everything is slow on two busy cores.
-const DEADLINE: Duration = Duration::from_secs(180);
-/// Time between two checks of a state that sends no event.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A workload, and a user who may only read.
 const WEB: &str = r#"
@@ -126,7 +116,7 @@ fn a_browser_shows_and_changes_the_cluster() {
         fixture::skip(test, fixture::Missing::Setup, missing);
         return;
     }
-    node::inside(test, async {
+    node::inside(&fixture::test_name(), async {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);

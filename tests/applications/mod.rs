@@ -1,20 +1,15 @@
 //! Small applications of common kinds, together on one cluster: committed, used, updated, scaled,
 //! moved to a node that joins later, reverted, and removed. Each folder here has one application,
-//! as a user would commit it. Needs the same tools as `tests/cluster`; without them, the test
-//! reports this and passes.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! as a user would commit it. Needs the same tools as `tests/cluster`; without them, the test is
+//! skipped.
+
+use crate::cluster::look;
+use crate::cluster::world;
 
 use std::fs;
 
 use look::{Pod, nothing_left, pods};
 use world::{CALM, World, run, until};
-
-#[allow(dead_code, reason = "these tests use a part of it")]
-#[path = "../cluster/look.rs"]
-mod look;
-#[allow(dead_code, reason = "these tests use a part of it")]
-#[path = "../cluster/world.rs"]
-mod world;
 
 const APPLICATIONS: [&str; 6] = ["shop", "home", "monitoring", "queue", "database", "batch"];
 

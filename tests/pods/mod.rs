@@ -1,19 +1,15 @@
 //! Pods on a real Docker, in a node of their own (`tests/harness/cluster.sh`). Needs root, dockerd
-//! and rustc; without them the tests print a notice and pass.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! and rustc; without them the tests are skipped.
 
 mod api;
 mod confined;
 mod evicted;
-#[path = "../streams/kubectl.rs"]
-#[allow(dead_code, reason = "shared with the tests of streams, which use all of it")]
-mod kubectl;
-mod node;
+pub(crate) mod node;
 mod registry;
 mod shown;
-#[path = "../cluster/world.rs"]
-#[allow(dead_code, reason = "shared with the tests of clusters, which use all of it")]
-mod world;
+
+use crate::cluster::world;
+use crate::streams::kubectl;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -209,7 +205,7 @@ fn web() -> Value {
 
 #[test]
 fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
-    node::inside("a_pod_lives_crashes_is_adopted_and_leaves_nothing", async {
+    node::inside(&fixture::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -265,8 +261,6 @@ fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
         // none is created.
         agent.die().await;
         let mut agent = Agent::start(dir.path()).await;
-        // Mostly it has seen the containers by now, before it hears of their status.
-        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         let mut known = web();
         known["status"] = serde_json::to_value(&ready.status).unwrap();
         agent.desired(&[known, config("changed"), secret()]).await;
@@ -335,7 +329,7 @@ fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
 
 #[test]
 fn pods_end_wait_and_say_why() {
-    node::inside("pods_end_wait_and_say_why", async {
+    node::inside(&fixture::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -429,10 +423,10 @@ const STOPPING: [&str; 4] =
     ["after-terminate", "after-remove", "after-directory-part", "after-remove-directory"];
 
 /// Starts a process that runs an agent over `dir` until it dies at `failpoint`.
-async fn die_at(failpoint: &str, test: &str, dir: &std::path::Path, desired: &[Value]) {
+async fn die_at(failpoint: &str, dir: &std::path::Path, desired: &[Value]) {
     std::fs::write(dir.join("desired.json"), serde_json::to_vec(desired).unwrap()).unwrap();
     let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", &fixture::test_name(), "--nocapture"])
         .env("MAINSTAY_TEST_AGENT", dir)
         .env("MAINSTAY_FAILPOINT", failpoint)
         .stdout(std::process::Stdio::null())
@@ -456,8 +450,7 @@ async fn be_an_agent(dir: &std::path::Path) {
 
 #[test]
 fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
-    const TEST: &str = "an_agent_killed_after_any_side_effect_leaves_nothing_behind";
-    node::inside(TEST, async {
+    node::inside(&fixture::test_name(), async {
         if let Ok(dir) = std::env::var("MAINSTAY_TEST_AGENT") {
             return be_an_agent(dir.as_ref()).await;
         }
@@ -467,7 +460,7 @@ fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
         for failpoint in STARTING.into_iter().chain(STOPPING) {
             let desired = [web(), config("hi"), secret()];
             if STARTING.contains(&failpoint) {
-                die_at(failpoint, TEST, dir.path(), &desired).await;
+                die_at(failpoint, dir.path(), &desired).await;
             }
             let mut agent = Agent::start(dir.path()).await;
             agent.desired(&desired).await;
@@ -481,7 +474,7 @@ fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
             );
             if STOPPING.contains(&failpoint) {
                 agent.die().await;
-                die_at(failpoint, TEST, dir.path(), &[]).await;
+                die_at(failpoint, dir.path(), &[]).await;
                 agent = Agent::start(dir.path()).await;
             }
             agent.desired(&[]).await;
@@ -493,7 +486,7 @@ fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
 
 #[test]
 fn a_daemon_that_hangs_is_unknown_and_nothing_starts_twice() {
-    node::inside("a_daemon_that_hangs_is_unknown_and_nothing_starts_twice", async {
+    node::inside(&fixture::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -535,8 +528,7 @@ fn a_daemon_that_hangs_is_unknown_and_nothing_starts_twice() {
 
 #[test]
 fn a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted() {
-    const TEST: &str = "a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted";
-    node::inside(TEST, async {
+    node::inside(&fixture::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -566,7 +558,7 @@ fn a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted() {
 
 #[test]
 fn a_running_container_gets_another_share_of_the_node() {
-    node::inside("a_running_container_gets_another_share_of_the_node", async {
+    node::inside(&fixture::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;

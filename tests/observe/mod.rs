@@ -1,15 +1,13 @@
 //! The metrics of a cluster in a real Prometheus, and the load of an idle cluster. Needs root,
 //! dockerd, git, rustc and Prometheus (Debian package `prometheus`, fetched with apt where it is
-//! not installed); without them the tests print a notice and pass.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! not installed); without them the tests are skipped.
 
 mod alerts;
-mod cluster;
+pub(crate) mod cluster;
 mod drawing;
-#[path = "../pods/node.rs"]
-#[allow(dead_code, reason = "shared with tests/pods")]
-mod node;
 mod prometheus;
+
+use crate::pods::node;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -84,7 +82,7 @@ fn prometheus_finds_data_behind_every_panel_and_rule() {
         );
         return;
     };
-    node::inside(test, async move {
+    node::inside(&fixture::test_name(), async move {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);
@@ -184,7 +182,7 @@ fn the_usual_jobs_of_prometheus_find_their_metrics() {
         );
         return;
     };
-    node::inside(test, async move {
+    node::inside(&fixture::test_name(), async move {
         node::load_image().await;
         let cluster = Cluster::start();
         let shop = cluster.commit("shop.yaml", SHOP);
@@ -198,7 +196,7 @@ fn the_usual_jobs_of_prometheus_find_their_metrics() {
 
 #[test]
 fn an_idle_cluster_writes_nothing_and_hardly_runs() {
-    node::inside("an_idle_cluster_writes_nothing_and_hardly_runs", async {
+    node::inside(&fixture::test_name(), async {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);

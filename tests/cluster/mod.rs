@@ -1,7 +1,6 @@
 //! Whole clusters on this machine, and their behaviour in failures. Each node has its own
 //! namespaces and dockerd (`tests/harness/cluster.sh`). Needs root, dockerd and rustc; without them
-//! the tests print a notice and pass.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! the tests are skipped.
 
 mod backup;
 mod client;
@@ -12,7 +11,7 @@ mod ingress;
 mod input;
 mod joining;
 mod keys;
-mod look;
+pub(crate) mod look;
 mod members;
 mod nodes;
 mod postgres;
@@ -25,4 +24,4 @@ mod torture;
 mod traffic;
 mod volumes;
 mod workloads;
-mod world;
+pub(crate) mod world;

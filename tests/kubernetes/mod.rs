@@ -6,7 +6,6 @@
 //! |---|---|
 //! | `MAINSTAY_MANIFESTS` | number of manifests; the default is [`MANIFESTS`] |
 //! | `MAINSTAY_FUZZ_SEED` | a seed for other manifests |
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
 
 mod difference;
 mod mutation;

@@ -1,11 +1,8 @@
 //! The commands and manifests from articles about Kubernetes, typed as printed, with the official
 //! kubectl against a `mainstay dev` cluster. Needs root, dockerd, git, rustc and kubectl; without
-//! them, the test reports this and passes.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+//! them, the test is skipped.
 
-#[path = "../pods/node.rs"]
-#[allow(dead_code, reason = "shared with tests/pods")]
-mod node;
+use crate::pods::node;
 
 use std::{
     process::{Command, Output},
@@ -109,7 +106,7 @@ fn what_articles_print_can_be_typed() {
         fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
         return;
     }
-    node::inside(test, async {
+    node::inside(&fixture::test_name(), async {
         node::load_as(&["nginx:1.14.2", "nginx:1.16.1"], &["/testpod", "serve", "80"]).await;
         node::load_as(&["hello-world:1.0"], &["/testpod", "serve", "8080"]).await;
         let desk = Desk::new();

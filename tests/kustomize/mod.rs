@@ -4,7 +4,6 @@
 //! result. kubectl wrote each `expected` result, and the test compares it with kubectl where there
 //! is one; a `refused` layout is refused by kubectl too, in other words; an `unsupported` layout is
 //! refused by mainstay alone. `UPDATE_EXPECT=1` writes the results again.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,6 @@
 //! Certificates by ACME: a server orders a certificate, the proxy of a node answers the challenge,
 //! and a client trusts the result. The ACME server is part of the test ([`authority`]); everything
 //! is on loopback.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
 
 mod authority;
 

@@ -1,0 +1,43 @@
+//! Real kubectl against real servers: commands and their output. Needs kubectl and git; without
+//! them the tests are skipped. Every `kubectl.VERSION` beside the first kubectl in the path is
+//! tested as well.
+
+mod bootstrap;
+mod branches;
+mod certificates;
+mod cold;
+mod commits;
+mod disaster;
+mod drift;
+mod everyday;
+mod finalizers;
+mod freezes;
+mod identity;
+mod kustomizations;
+mod notices;
+mod options;
+mod owners;
+mod proxy;
+mod pushes;
+mod reverts;
+mod rollbacks;
+mod rollouts;
+mod runs;
+mod scaling;
+mod script;
+mod sealed;
+mod secrets;
+mod servers;
+mod serverside;
+mod settings;
+mod sources;
+mod strangers;
+mod supervision;
+mod teams;
+mod traces;
+mod trust;
+mod units;
+mod verbs;
+pub(crate) mod world;
+
+use crate::{git_server, ssh_server};
