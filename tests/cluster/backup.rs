@@ -9,21 +9,13 @@ use super::{
     world::{CALM, NAMESPACE, World, deployment, until},
 };
 
-/// A request to the API of the server on a node, as its administrator.
-fn api(w: &World, node: u8, args: &[&str], path: &str) -> (u16, String) {
-    let pki = w.server_dir(node).join("pki");
-    let (certificate, key) = (pki.join("admin.crt"), pki.join("admin.key"));
-    let own = ["--cert", certificate.to_str().unwrap(), "--key", key.to_str().unwrap()];
-    w.curl(node, &[&own[..], args, &[&format!("https://127.0.0.1:6443{path}")]].concat())
-}
-
 /// What is written through the API becomes no commit.
 const DIRECT: &str = "writes: direct\n";
 
 const SECRETS: &str = "/api/v1/namespaces/shop/secrets";
 
 fn list(w: &World, node: u8) -> Value {
-    let (code, text) = api(w, node, &[], SECRETS);
+    let (code, text) = w.as_admin(node, &[], SECRETS);
     assert_eq!(code, 200, "{text}");
     serde_json::from_str(&text).unwrap()
 }
@@ -35,7 +27,7 @@ fn make_secret(w: &World) {
         "metadata": {"name": "by-hand", "namespace": "shop"}, "stringData": {"a": "b"},
     });
     let json = ["-H", "Content-Type: application/json", "-d", &secret.to_string()];
-    assert_eq!(api(w, 1, &json, SECRETS).0, 201);
+    assert_eq!(w.as_admin(1, &json, SECRETS).0, 201);
 }
 
 /// The uid of that Secret.
@@ -96,7 +88,7 @@ fn a_cluster_goes_on_from_its_backup_and_nodes_keep_what_they_run() {
     // A client that goes on where it was hears that it must list again.
     let version = known["metadata"]["resourceVersion"].as_str().unwrap();
     let watch = format!("{SECRETS}?watch=1&timeoutSeconds=5&resourceVersion={version}");
-    let (_, text) = api(&w, 1, &[], &watch);
+    let (_, text) = w.as_admin(1, &[], &watch);
     assert!(text.contains("\"code\":410"), "{text}");
 
     // The log takes writes and servers as ever.

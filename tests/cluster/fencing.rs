@@ -78,7 +78,7 @@ fn pods_resolve_names_while_their_agent_is_away() {
         ("svc.yaml", &service("web", 30080)),
         ("deny.yaml", &deny.to_string()),
     ];
-    w.healthy(1, &w.push(&files, "web"));
+    w.settled(1, &w.push(&files, "web"));
     let clients = pods(&w, &[2], "shop/");
     assert_eq!(clients.len(), 2, "{clients:?}");
     // What the pods hear from their first or second resolver.

@@ -202,7 +202,7 @@ fn certificates_are_renewed_before_they_end() {
     w.agents(&[2]);
     let web = deployment("web", 1, "1");
     let commit = w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &web)], "web");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let before = w.ids(&[2], "shop/web");
     w.stop_agent(2);
     w.stop_server(1);
@@ -243,7 +243,7 @@ fn certificates_are_renewed_before_they_end() {
         text.contains("serving on 8080").then_some(())
     });
     let commit = w.push(&[("web.yaml", &deployment("web", 2, "1"))], "more");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let after = w.ids(&[2], "shop/web");
     assert!(before.iter().all(|c| after.contains(c)), "{before:#?}\n{after:#?}");
 }

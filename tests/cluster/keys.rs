@@ -140,7 +140,7 @@ fn nodes_join_a_cluster_restored_from_before_a_key_replacement() {
     w.servers(1, CALM);
     w.agents(&[1]);
     let commit = w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &deployment("web", 1, "1"))], "web");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let containers = || w.ids(&[1], "shop/web").into_iter().map(|(_, c)| c.id).collect::<Vec<_>>();
     let before = containers();
     let (dir, agent, backup) = (w.server_dir(1), w.agent_dir(1), w.path("cluster.backup"));

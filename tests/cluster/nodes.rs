@@ -41,7 +41,7 @@ fn running(w: &World, config: &str, agents: &[u8], replicas: u32) -> Vec<Pod> {
         ("svc.yaml", &service("web", 30080)),
     ];
     let commit = w.push(&files, "web");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let all = pods(w, agents, "shop/web-");
     assert_eq!(all.len(), usize::try_from(replicas).unwrap(), "{all:?}");
     let names = hosts(&all);
@@ -103,7 +103,7 @@ fn an_agent_that_comes_back_finds_everything_as_it_was() {
             "nodeSelector": {"kubernetes.io/hostname": w.host(2)}});
         let extra = workload(version, 1, spec).to_string();
         let commit = w.push(&[("extra.yaml", &extra)], "one more");
-        w.healthy(1, &commit);
+        w.settled(1, &commit);
         assert_eq!(pods(&w, &[1, 2], "shop/web-"), before, "same ids, same counts");
     }
 }
@@ -176,7 +176,7 @@ fn pods_end_by_priority_when_their_machine_shuts_down() {
     ];
     let files: Vec<(&str, &str)> = files.iter().map(|(name, text)| (*name, &**text)).collect();
     let commit = w.push(&files, "two");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let ids = |name: &str| pods(&w, &[1], name)[0].id("web").to_owned();
     let (early, late) = (ids("shop/early"), ids("shop/late"));
 
@@ -373,7 +373,7 @@ fn takes_pods(w: &World, node: u8) {
     let spec = json!({"containers": [container("web", &["serve", "8080"])],
         "nodeSelector": {"kubernetes.io/hostname": w.host(node)}});
     let commit = w.push(&[("probe.yaml", &workload("probe", 1, spec).to_string())], "probe");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     assert_eq!(pods(w, &[node], "shop/probe-").len(), 1);
 }
 

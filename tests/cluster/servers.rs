@@ -87,7 +87,7 @@ fn a_leader_killed_mid_rollout_costs_three_seconds_and_nothing_else() {
     let (web, still) = (deployment("web", 4, "1"), deployment("still", 2, "1"));
     let first =
         w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &web), ("still.yaml", &still)], "both");
-    w.healthy(1, &first);
+    w.settled(1, &first);
     let still_before = w.ids(&[2, 3], "shop/still");
     assert_eq!(still_before.len(), 4, "two pods, each with its sandbox: {still_before:?}");
 

@@ -158,7 +158,7 @@ fn services_follow_readiness_and_outlive_everything() {
         ("svc.yaml", &service("web", 30080)),
     ];
     let commit = w.push(&files, "web");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let all = pods(&w, &[1, 2], "shop/web-");
     let names: BTreeSet<String> = all.iter().map(|p| p.host().to_owned()).collect();
     assert_eq!(names.len(), 2);
@@ -249,7 +249,7 @@ fn load_balancers_answer_at_the_nodes() {
         ("svc.yaml", &balanced("web")),
     ];
     let commit = w.push(&files, "web");
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     let all = pods(&w, &[1, 2], "shop/web-");
     let names: BTreeSet<String> = all.iter().map(|p| p.host().to_owned()).collect();
     for node in [1, 2] {

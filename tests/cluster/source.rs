@@ -54,9 +54,8 @@ fn a_remote_that_is_down_or_rewritten_holds_nothing_up() {
     });
 
     // The branch is deleted: the last good commit keeps running.
-    let before = until("the old pods are gone", || {
-        Some(w.ids(&[1], "shop/web")).filter(|containers| containers.len() == 4)
-    });
+    w.settled(1, &second);
+    let before = w.ids(&[1], "shop/web");
     w.bare(&["update-ref", "-d", "refs/heads/main"]).unwrap();
     ready(&w, "False", "ReferenceMissing");
     assert_eq!(w.status(1).unwrap()["running"]["commit"], second);
@@ -112,7 +111,7 @@ fn a_rollout_that_fails_is_taken_back_by_the_cluster_itself() {
     w.servers(1, CALM);
     w.agents(&[1]);
     let good = w.push(&[("ns.yaml", NAMESPACE), ("web.yaml", &deployment("web", 2, "1"))], "one");
-    w.healthy(1, &good);
+    w.settled(1, &good);
     let serving = w.ids(&[1], "shop/web");
 
     let broken = deployment("web", 2, "2").replace("/live", "/nowhere");

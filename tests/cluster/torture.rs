@@ -164,7 +164,7 @@ fn clients_hear_one_history_whatever_happens_to_a_server() {
     // Pods of a StatefulSet are the first that a node stops when it believes that it is cut off.
     let db = deployment("db", 3, "1").replace("Deployment", "StatefulSet");
     let db = db.replace(r#""replicas""#, r#""podManagementPolicy":"Parallel","replicas""#);
-    w.healthy(1, &w.push(&[("ns.yaml", NAMESPACE), ("db.yaml", &db)], "db"));
+    w.settled(1, &w.push(&[("ns.yaml", NAMESPACE), ("db.yaml", &db)], "db"));
     let containers = w.ids(&SERVERS, "shop/db");
     let (begun, mut count) = (Instant::now(), 0);
     Traffic::during(&w, 3, |traffic| {

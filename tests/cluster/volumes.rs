@@ -45,7 +45,7 @@ fn data_stay_with_their_claim_until_its_deletion_is_approved() {
     w.agents(&[1]);
     let files = [("ns.yaml", NAMESPACE), ("data.json", &claim("1Gi"))];
     w.push(&files, "a claim");
-    w.healthy(1, &w.push(&[("web.json", &shop("1").to_string())], "one"));
+    w.settled(1, &w.push(&[("web.json", &shop("1").to_string())], "one"));
     let first = pods(&w, &[1], "shop/web-").remove(0);
     assert_eq!(first.run(&w, "web", &["write", "/data/mark", "kept"]).0, 0, "its group may write");
     let mounts = first.run(&w, "web", &["cat", "/proc/mounts"]).1;
@@ -57,7 +57,7 @@ fn data_stay_with_their_claim_until_its_deletion_is_approved() {
     w.stop_agent(1);
     w.start_agent(1);
     std::fs::remove_file(w.path("work/data.json")).unwrap();
-    w.healthy(1, &w.push(&[("moved/claim.json", &claim("2Gi"))], "moved"));
+    w.settled(1, &w.push(&[("moved/claim.json", &claim("2Gi"))], "moved"));
     let second = pods(&w, &[1], "shop/web-").remove(0);
     assert_ne!(first.name, second.name);
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
@@ -80,7 +80,7 @@ fn data_stay_with_their_claim_until_its_deletion_is_approved() {
     none["spec"]["replicas"] = 0.into();
     w.healthy(1, &w.push(&[("web.json", &none.to_string())], "none"));
     until("the data are restored", || w.mainstay(1, &restore).status.success().then_some(()));
-    w.healthy(1, &w.push(&[("web.json", &shop("2").to_string())], "again"));
+    w.settled(1, &w.push(&[("web.json", &shop("2").to_string())], "again"));
     let second = pods(&w, &[1], "shop/web-").remove(0);
     assert_eq!(second.run(&w, "web", &["cat", "/data/mark"]).1, "kept");
 

@@ -36,7 +36,7 @@ fn begin_with(w: &World, agents: &[u8], config: &str) {
 fn runs(w: &World, nodes: &[u8], value: &Value) -> Vec<Pod> {
     let name = value["metadata"]["name"].as_str().unwrap();
     let commit = w.push(&[(&format!("{name}.json"), &value.to_string())], name);
-    w.healthy(1, &commit);
+    w.settled(1, &commit);
     pods(w, nodes, &format!("shop/{name}-"))
 }
 
@@ -211,7 +211,7 @@ fn sealed_values_reach_the_pods_that_use_them() {
     let volumes = json!([{"name": "sec", "secret": {"secretName": "sec"}}]);
     let spec = json!({"containers": [web], "volumes": volumes, "terminationGracePeriodSeconds": 1});
     let rich = workload("rich", 1, spec).to_string();
-    w.healthy(1, &w.push(&[("rich.json", &rich), ("sec.yaml", &sealed("one"))], "rich"));
+    w.settled(1, &w.push(&[("rich.json", &rich), ("sec.yaml", &sealed("one"))], "rich"));
     let pod = pods(&w, &[1], "shop/rich-").remove(0);
     let env = pod.get(&w, "127.0.0.1:8080", "/env").unwrap();
     for line in ["PW", "WORD"].map(|name| format!("{name}={}", canary("one"))) {

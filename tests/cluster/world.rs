@@ -399,6 +399,26 @@ impl World {
         assert!(output.status.success(), "{commit}: {errors}\n{}", self.talk(node));
     }
 
+    /// Waits until a commit is healthy and the pods that it replaced are gone. Call it before a
+    /// snapshot of containers: a commit is healthy while old pods still terminate.
+    pub(crate) fn settled(&self, node: u8, commit: &str) {
+        self.healthy(node, commit);
+        until("no pod is terminating", || {
+            let (code, body) = self.as_admin(node, &[], "/api/v1/pods");
+            let list: Value = serde_json::from_str(&body).ok().filter(|_| code == 200)?;
+            let is_terminating = |pod: &Value| pod["metadata"].get("deletionTimestamp").is_some();
+            (!list["items"].as_array()?.iter().any(is_terminating)).then_some(())
+        });
+    }
+
+    /// A request to the API of the server on a node, as its administrator.
+    pub(crate) fn as_admin(&self, node: u8, args: &[&str], path: &str) -> (u16, String) {
+        let pki = self.server_dir(node).join("pki");
+        let (certificate, key) = (pki.join("admin.crt"), pki.join("admin.key"));
+        let own = ["--cert", certificate.to_str().unwrap(), "--key", key.to_str().unwrap()];
+        self.curl(node, &[&own[..], args, &[&format!("https://127.0.0.1:6443{path}")]].concat())
+    }
+
     /// The text of a server's metrics; `None` when it does not answer.
     pub(crate) fn metrics(&self, node: u8) -> Option<String> {
         self.get(node, "http://127.0.0.1:9345/metrics")

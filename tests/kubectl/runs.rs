@@ -1,7 +1,5 @@
 //! Pods that people and programs create by hand run once, also in a namespace of Git.
 
-use std::{thread, time::Duration};
-
 use super::world::{World, kubectls};
 
 const TEST: &str = "\
@@ -30,9 +28,6 @@ fn a_pod_that_was_made_by_hand_stays_away_when_it_is_deleted() {
     kubectl(&["get", "pod", "demo-test"]).unwrap();
     kubectl(&["delete", "pod", "tmp", "demo-test"]).unwrap();
     assert_eq!(tip(), before, "no commit");
-    // Longer than the cluster takes to restore a missing object.
-    thread::sleep(Duration::from_secs(3));
-    assert_eq!(kubectl(&["get", "pods", "-o", "name"]).unwrap(), "");
 
     // After `adopt` the Pod is in Git: a deletion warns that the Pod comes back.
     kubectl(&["run", "kept", "--image=none", "--restart=Never"]).unwrap();
@@ -48,4 +43,6 @@ fn a_pod_that_was_made_by_hand_stays_away_when_it_is_deleted() {
     assert_eq!(code, 0, "{output}");
     assert!(output.contains("it comes back: default/pod-kept.yaml:1"), "{output}");
     world.until("it is made again", || uid().is_ok_and(|uid| uid != first));
+    // The pass that restored it would have restored the pods that were deleted earlier.
+    assert_eq!(kubectl(&["get", "pods", "-o", "name"]).unwrap(), "pod/kept\n");
 }

@@ -3,11 +3,9 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
-    ops::Range,
+    net::TcpStream,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
-    sync::atomic::{AtomicU16, Ordering},
     time::{Duration, Instant},
 };
 
@@ -20,9 +18,6 @@ use tempfile::TempDir;
 
 /// Long, as the machine may be busy with other tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
-
-/// Below the node ports, which are below the ports of outgoing connections.
-const PORTS: Range<u16> = 20000..30000;
 
 /// The first commit of every cluster in these tests: a namespace that accepts writes, with one
 /// object that Git owns, and a namespace that refuses writes.
@@ -187,7 +182,7 @@ impl World {
     }
 
     fn start_next(&mut self) {
-        let (port, metrics) = (free_port(), free_port());
+        let (port, metrics) = (fixture::reserve_port(), fixture::reserve_port());
         let dir = self.dir.path().join(format!("s{}", self.servers.len()));
         let config = dir.with_extension("yaml");
         let text = format!(
@@ -420,18 +415,6 @@ fn checked(output: Output) -> Result<String, String> {
 fn mainstay(args: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_mainstay")).args(args).output().unwrap();
     checked(output).unwrap_or_else(|error| panic!("mainstay {args:?}: {error}"))
-}
-
-/// A free port below the range that the kernel gives to outgoing connections: a killed server finds
-/// its port free again.
-pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Test programs that run at the same time begin at different ports.
-    let begin = u16::try_from(std::process::id() % 1000).unwrap() * 10;
-    let ports = (0..u16::MAX).map(|_| NEXT.fetch_add(1, Ordering::Relaxed));
-    let ports = ports.map(|n| PORTS.start + (begin + n) % (PORTS.end - PORTS.start));
-    let mut free = ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    free.next().unwrap()
 }
 
 /// Runs git in a folder as Ada; returns its output. Git must succeed.

@@ -114,14 +114,6 @@ impl Agenda {
         }
     }
 
-    /// Adds a node to the next round, because its agent was silent and is heard again.
-    pub fn heard_again(&mut self, node: &model::NodeName) {
-        let key = Key::of::<k8s_openapi::api::core::v1::Node>("", node.as_str());
-        if let Some(index) = CONTROLLERS.iter().position(|c| c.name == super::cluster::node::NAME) {
-            self.wakes.set((index, key), Some(Timestamp(i64::MIN)));
-        }
-    }
-
     /// The time at which a round is due even if nothing changes.
     pub fn wake_at(&self) -> Option<Timestamp> {
         self.wakes.next()

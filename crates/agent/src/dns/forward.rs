@@ -110,7 +110,7 @@ impl Forwarder {
         lookup: &Lookup,
         resolvers: &[SocketAddr],
     ) -> Option<PackedAnswer> {
-        let (running, older, patience) = {
+        let (running, older, are_silent) = {
             let mut memory = self.memory();
             let older = memory.cache.get(lookup, self.now()).map(|found| PackedAnswer {
                 bytes: found.answer,
@@ -121,11 +121,12 @@ impl Forwarder {
                 return older;
             }
             let are_silent = memory.silent.are_all(resolvers);
-            let patience = if are_silent { Duration::ZERO } else { STALE_AFTER };
-            (self.run(&mut memory, lookup, resolvers), older, patience)
+            (self.run(&mut memory, lookup, resolvers), older, are_silent)
         };
         let bytes = match older {
-            Some(_) => timeout(patience, running).await.unwrap_or(None),
+            // The lookup is a task of its own, and still refreshes the cache.
+            Some(_) if are_silent => None,
+            Some(_) => timeout(STALE_AFTER, running).await.unwrap_or(None),
             None => running.await,
         };
         let new =
@@ -300,9 +301,7 @@ mod tests {
         forwarder.memory().cache.put(lookup.clone(), bytes, seconds, an_hour_ago);
         assert!(forwarder.cached(&lookup).is_none());
         // The resolver is known to be silent: the client does not wait for it.
-        let begun = Instant::now();
-        let old = forwarder.look_up(&lookup, &resolvers).await.unwrap();
-        assert!(begun.elapsed() < Duration::from_millis(200));
+        let old = forwarder.look_up(&lookup, &resolvers).now_or_never().unwrap().unwrap();
         let reply = old.unpack().unwrap();
         assert_eq!((reply.source, reply.answers[0].ttl), (Source::Stale, STALE_TTL_SECONDS));
     }

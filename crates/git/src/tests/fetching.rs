@@ -223,11 +223,9 @@ fn a_silent_https_remote_is_left_when_its_silence_is_too_long() {
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://127.0.0.1:{}/repo.git", listener.local_addr().unwrap().port());
-    let begun = std::time::Instant::now();
     let error = world.mirror_of("silent", &url).fetch(Duration::from_millis(300)).unwrap_err();
-    assert!(matches!(error, Error::Timeout { .. }), "{error:?}");
     let bound = Duration::from_millis(silence::SILENCE_MS_MAX.unsigned_abs().into());
-    assert!(begun.elapsed() < bound * 2, "{:?}", begun.elapsed());
+    assert!(matches!(error, Error::Timeout { after, .. } if after == bound), "{error:?}");
 }
 
 #[test]

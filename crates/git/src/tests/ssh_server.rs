@@ -40,8 +40,7 @@ impl Sshd {
         }
         fs::copy(dir.join("client.pub"), dir.join("authorized_keys")).unwrap();
         fs::create_dir_all("/run/sshd").unwrap();
-        // sshd cannot choose a free port itself, so this is a port that is free now.
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = fixture::reserve_port();
         // A home folder without start-up files, so that the user's shell settings do not affect the
         // test.
         let config = format!(

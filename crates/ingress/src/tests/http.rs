@@ -113,11 +113,10 @@ async fn a_request_that_reached_a_pod_is_not_sent_again() {
 /// In a cluster with IPv6, and not before: a firewall may know the node's IPv4 addresses alone.
 #[tokio::test]
 async fn clients_of_ipv6_are_answered_in_a_cluster_with_ipv6() {
-    let Ok(free) = TcpListener::bind("[::]:0").await else {
+    if TcpListener::bind("[::]:0").await.is_err() {
         return fixture::skip(&fixture::test_name(), fixture::Missing::Optional, "needs IPv6");
-    };
-    let port = free.local_addr().unwrap().port();
-    drop(free);
+    }
+    let port = fixture::reserve_port();
     let backend = Backend::echoing().await;
     let world = World::at(([0, 0, 0, 0], port).into(), all(&[backend.at], &[])).await;
     let at = SocketAddr::from((Ipv6Addr::LOCALHOST, port));

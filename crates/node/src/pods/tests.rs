@@ -394,6 +394,27 @@ fn a_new_agent_adopts_and_removes_only_once_it_knows_what_is_desired() {
 }
 
 #[test]
+fn a_restarted_agent_keeps_pods_ready_whether_status_or_containers_come_first() {
+    for containers_first in [false, true] {
+        let mut web = pod("web", "u1");
+        web["spec"]["containers"][0]["readinessProbe"] =
+            json!({ "tcpSocket": { "port": 80 }, "periodSeconds": 10, "successThreshold": 5 });
+        let mut node = Node::new();
+        node.desire(&[web.clone()]).wait(120);
+        web["status"] = json!(node.reports["web"].status);
+        node.reports.clear();
+        node.desired = None;
+        node.reborn();
+        if containers_first {
+            node.rest();
+        }
+        node.desire(&[web]).rest();
+        let containers = node.reports["web"].status.container_statuses.clone().unwrap();
+        assert!(containers.iter().all(|c| c.ready), "containers first: {containers_first}");
+    }
+}
+
+#[test]
 fn a_daemon_that_hangs_is_unknown_not_dead() {
     let mut node = Node::new();
     node.desire(&[pod("web", "u1")]).rest();

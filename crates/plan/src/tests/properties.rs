@@ -105,9 +105,7 @@ fn take(world: &mut World, step: Step) {
             world.wait(i64::from(seconds));
             for (i, name) in NODES.iter().enumerate() {
                 if silent != Some(i) {
-                    let node = NodeName::new(name);
-                    world.last_heard.insert(node.clone(), world.now);
-                    world.agenda.heard_again(&node);
+                    world.last_heard.insert(NodeName::new(name), world.now);
                 }
             }
         }
