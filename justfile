@@ -8,9 +8,13 @@ default:
 gate:
   .ci/run
 
-# One step: prepare fmt lint doc test simulation generated package quickstart examples.
-step name:
-  tests/run {{name}}
+# Unit tests and simulator scripts.
+quick:
+  tests/run quick
+
+# Steps or suites of tests/run.
+step +names:
+  tests/run {{names}}
 
 # Format the source.
 fmt:
