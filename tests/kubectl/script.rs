@@ -221,7 +221,8 @@ fn check_with(name: &str, version: &str, kubectl: &Path) -> Vec<String> {
         fs::write(path, text).unwrap();
     }
     eprintln!("{name} with kubectl {version}");
-    let world = World::up_with(1, "writes: direct\n");
+    // The nodes of a script have no agent, and must not become unreachable on a slow machine.
+    let world = World::up_with(1, "writes: direct\ntiming: {nodeSilenceSeconds: 3600}\n");
     let mut wrong = Vec::new();
     for step in &mut steps {
         let output_lines = run_until(&world, kubectl, folder.path(), step, version);
