@@ -96,7 +96,8 @@ fn dependencies(room: &str) -> BTreeSet<String> {
     let table = manifest.split("\n[dependencies]\n").nth(1).unwrap_or_default();
     let table = table.split("\n[").next().unwrap_or_default();
     let names = table.lines().filter_map(|line| line.split(['.', ' ']).next());
-    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    let names = names.filter(|name| !name.is_empty());
+    names.map(|name| name.trim_start_matches("mainstay-").to_owned()).collect()
 }
 
 fn rooms() -> BTreeSet<String> {

@@ -1,7 +1,7 @@
 //! The drawings of a small and of a large cluster.
 //!
-//! `MAINSTAY_DRAWINGS=/tmp cargo test -p report drawing` writes them into that folder, for whoever
-//! changes how they look.
+//! `MAINSTAY_DRAWINGS=/tmp cargo test -p mainstay-report drawing` writes them into that folder, for
+//! whoever changes how they look.
 #![allow(clippy::disallowed_methods, reason = "a test that writes what it drew")]
 
 use expect_test::expect_file;
