@@ -130,11 +130,11 @@ fn nothing_is_left_out_or_switched_off() {
     nothing(&wrong);
 }
 
-/// `tests/run` counts the lines of `fixture::skip`, and would count any other skip as passed.
+/// `tests/run` counts the lines of `testutil::skip`, and would count any other skip as passed.
 #[test]
 fn tests_are_skipped_by_one_function() {
     let mut wrong = Vec::new();
-    for file in rust().iter().filter(|file| file.path != "crates/fixture/src/skip.rs") {
+    for file in rust().iter().filter(|file| file.path != "crates/testutil/src/skip.rs") {
         let code = without_comments(file.text());
         for (at, call) in code.match_indices("println!(") {
             if code[at + call.len()..].trim_start().starts_with(concat!("\"skip", "ped")) {

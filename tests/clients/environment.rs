@@ -28,9 +28,9 @@ pub(crate) fn environment(test: &str) -> Option<PathBuf> {
     match begun.and_then(|()| succeeds(pip, &install)) {
         Ok(()) => std::fs::write(made, wanted).unwrap(),
         Err(why) => {
-            fixture::skip(
+            testutil::skip(
                 test,
-                fixture::Missing::Setup,
+                testutil::Missing::Setup,
                 format!("needs Python with venv, and its packages: {why}"),
             );
             return None;

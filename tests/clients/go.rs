@@ -25,13 +25,13 @@ fn program(test: &str) -> Option<PathBuf> {
     let needed = needed();
     match installed() {
         None => {
-            fixture::skip(test, fixture::Missing::Setup, format!("needs Go {needed}"));
+            testutil::skip(test, testutil::Missing::Setup, format!("needs Go {needed}"));
             return None;
         }
         Some(version) if numbers(&version) < numbers(&needed) => {
-            fixture::skip(
+            testutil::skip(
                 test,
-                fixture::Missing::Setup,
+                testutil::Missing::Setup,
                 format!("needs Go {needed}, here is {version}"),
             );
             return None;

@@ -22,9 +22,9 @@ fn helm() -> Option<PathBuf> {
 #[test]
 fn helm_keeps_its_releases_where_git_holds_what_they_make() {
     let Some(program) = helm() else {
-        fixture::skip(
-            &fixture::test_name(),
-            fixture::Missing::Setup,
+        testutil::skip(
+            &testutil::test_name(),
+            testutil::Missing::Setup,
             "needs helm, which `tests/run prepare` gets with micromamba",
         );
         return;

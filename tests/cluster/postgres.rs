@@ -172,7 +172,11 @@ fn rebuild_from_clone(w: &World) {
 fn postgresql_loses_no_acknowledged_row_in_rollbacks_and_a_rebuild() {
     let test = "postgres::postgresql_loses_no_acknowledged_row_in_rollbacks_and_a_rebuild";
     let Some(packages) = postgres_image::packages() else {
-        return fixture::skip(test, fixture::Missing::Setup, "needs PostgreSQL: tests/run prepare");
+        return testutil::skip(
+            test,
+            testutil::Missing::Setup,
+            "needs PostgreSQL: tests/run prepare",
+        );
     };
     let Some(w) = World::up(test, 1) else { return };
     let image = w.path("postgres.tar");

@@ -298,7 +298,7 @@ fn services_answer_while_another_program_holds_the_lock_of_iptables() {
     let test = "services_answer_while_another_program_holds_the_lock_of_iptables";
     let Some(w) = World::up(test, 1) else { return };
     if !w.inside(1, &["iptables-legacy", "-t", "raw", "-S"]).output().unwrap().status.success() {
-        return fixture::skip(test, fixture::Missing::Setup, "needs iptables-legacy");
+        return testutil::skip(test, testutil::Missing::Setup, "needs iptables-legacy");
     }
     let legacy = run(w.inside(1, &["sh", "-c", "command -v iptables-legacy"]));
     std::fs::create_dir(w.path("bin")).unwrap();

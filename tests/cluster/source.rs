@@ -160,12 +160,12 @@ const SERVE: &str = "MAINSTAY_TEST_SERVE_GIT";
 
 #[test]
 fn commits_come_over_http_at_once_by_a_signed_hook() {
-    let test = &fixture::test_name();
+    let test = &testutil::test_name();
     if let Ok(port_file) = std::env::var(SERVE) {
         return serve_git(Path::new(&port_file));
     }
     if !Path::new("/usr/lib/git-core/git-http-backend").exists() {
-        return fixture::skip(test, fixture::Missing::Setup, "needs git http-backend");
+        return testutil::skip(test, testutil::Missing::Setup, "needs git http-backend");
     }
     let Some(w) = World::up(test, 1) else { return };
     run(std::process::Command::new("git").arg("-C").arg(w.path("repo.git")).args([
@@ -234,7 +234,7 @@ fn serve_git(port_file: &Path) {
 fn commits_come_over_ssh() {
     let test = "commits_come_over_ssh";
     if !Path::new("/usr/sbin/sshd").exists() {
-        return fixture::skip(test, fixture::Missing::Setup, "needs sshd");
+        return testutil::skip(test, testutil::Missing::Setup, "needs sshd");
     }
     let Some(w) = World::up(test, 1) else { return };
     let path = |name: &str| w.path(name).display().to_string();

@@ -93,7 +93,7 @@ impl World {
 
     fn up_on(net: &'static str, test: &str, nodes: u8, before: impl Fn(&Self)) -> Option<Self> {
         if let Some(missing) = missing() {
-            fixture::skip(test, fixture::Missing::Setup, missing);
+            testutil::skip(test, testutil::Missing::Setup, missing);
             return None;
         }
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);

@@ -15,7 +15,7 @@ use super::{
 /// Writes a configuration with free ports into a folder; returns its path.
 fn config(dir: &Path) -> String {
     let path = dir.join("server.yaml");
-    let (port, metrics) = (fixture::reserve_port(), fixture::reserve_port());
+    let (port, metrics) = (testutil::reserve_port(), testutil::reserve_port());
     let text = format!("listen: 127.0.0.1:{port}\nmetrics: 127.0.0.1:{metrics}\n");
     fs::write(&path, text).unwrap();
     path.to_str().unwrap().to_owned()

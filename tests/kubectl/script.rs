@@ -201,9 +201,9 @@ fn check(name: &str) {
     for recorded in RECORDED {
         match all.iter().find(|(version, _)| version == recorded) {
             Some((version, kubectl)) => wrong.extend(check_with(name, version, kubectl)),
-            None => fixture::skip(
+            None => testutil::skip(
                 name,
-                fixture::Missing::Setup,
+                testutil::Missing::Setup,
                 format!("with kubectl {recorded}, which is not here"),
             ),
         }

@@ -128,9 +128,9 @@ fn every_kubectl_sends_what_is_written_down() {
     let all: Vec<_> = kubectls(test).into_iter().map(|found| (version(&found), found)).collect();
     for recorded in RECORDED {
         let Some((_, found)) = all.iter().find(|(version, _)| version == recorded) else {
-            fixture::skip(
+            testutil::skip(
                 test,
-                fixture::Missing::Setup,
+                testutil::Missing::Setup,
                 format!("with kubectl {recorded}, which is not here"),
             );
             continue;

@@ -51,7 +51,7 @@ pub(crate) fn kubectls(test: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|dir| dir.join("kubectl")).find(|p| p.exists());
     let Some(found) = found else {
-        fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
+        testutil::skip(test, testutil::Missing::Setup, "needs kubectl");
         return Vec::new();
     };
     let real = fs::canonicalize(&found).unwrap();
@@ -67,9 +67,9 @@ pub(crate) fn kubectls(test: &str) -> Vec<PathBuf> {
         match candidates.find(|path| path.exists()) {
             Some(path) => others.push(path),
             None => {
-                fixture::skip(
+                testutil::skip(
                     test,
-                    fixture::Missing::Setup,
+                    testutil::Missing::Setup,
                     format!("with kubectl {version}, which tests/run prepare makes"),
                 );
             }
@@ -182,7 +182,7 @@ impl World {
     }
 
     fn start_next(&mut self) {
-        let (port, metrics) = (fixture::reserve_port(), fixture::reserve_port());
+        let (port, metrics) = (testutil::reserve_port(), testutil::reserve_port());
         let dir = self.dir.path().join(format!("s{}", self.servers.len()));
         let config = dir.with_extension("yaml");
         let text = format!(

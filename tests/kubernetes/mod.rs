@@ -63,9 +63,9 @@ fn named(mut manifest: Value) -> Value {
 fn kubernetes_says_the_same_of_broken_manifests() {
     let Some(mut program) = Program::start() else {
         let name = "kubernetes_says_the_same_of_broken_manifests";
-        fixture::skip(
+        testutil::skip(
             name,
-            fixture::Missing::Setup,
+            testutil::Missing::Setup,
             "needs what `tests/run prepare` builds with Go",
         );
         return;

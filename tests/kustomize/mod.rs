@@ -202,7 +202,7 @@ fn there_are_enough_layouts() {
 #[test]
 fn the_kustomize_inside_kubectl_says_the_same() {
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "there is no kubectl");
+        testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "there is no kubectl");
         return;
     }
     let mut wrong = Vec::new();

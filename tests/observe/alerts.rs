@@ -26,7 +26,11 @@ fn captures<'a>(pattern: &str, text: &'a str) -> Vec<&'a str> {
 fn promtool_passes_the_cases_of_all_alerts() {
     let Some(tools) = prometheus::find() else {
         let test = "promtool_passes_the_cases_of_all_alerts";
-        fixture::skip(test, fixture::Missing::Setup, "needs promtool (Debian package prometheus)");
+        testutil::skip(
+            test,
+            testutil::Missing::Setup,
+            "needs promtool (Debian package prometheus)",
+        );
         return;
     };
     prometheus::promtool(&tools, &["test", "rules", CASES], "");

@@ -75,14 +75,14 @@ const RAISED: [&str; 2] = ["MainstayCommitRefused", "MainstayDeploymentUnavailab
 fn prometheus_finds_data_behind_every_panel_and_rule() {
     let test = "prometheus_finds_data_behind_every_panel_and_rule";
     let Some(tools) = prometheus::find() else {
-        fixture::skip(
+        testutil::skip(
             test,
-            fixture::Missing::Setup,
+            testutil::Missing::Setup,
             "needs prometheus and promtool (Debian package prometheus)",
         );
         return;
     };
-    node::inside(&fixture::test_name(), async move {
+    node::inside(&testutil::test_name(), async move {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);
@@ -171,18 +171,18 @@ const USUAL_QUERIES: [&str; 17] = [
 fn the_usual_jobs_of_prometheus_find_their_metrics() {
     let test = "the_usual_jobs_of_prometheus_find_their_metrics";
     if std::process::Command::new("kubectl").arg("help").output().is_err() {
-        fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
+        testutil::skip(test, testutil::Missing::Setup, "needs kubectl");
         return;
     }
     let Some(tools) = prometheus::find() else {
-        fixture::skip(
+        testutil::skip(
             test,
-            fixture::Missing::Setup,
+            testutil::Missing::Setup,
             "needs prometheus and promtool (Debian package prometheus)",
         );
         return;
     };
-    node::inside(&fixture::test_name(), async move {
+    node::inside(&testutil::test_name(), async move {
         node::load_image().await;
         let cluster = Cluster::start();
         let shop = cluster.commit("shop.yaml", SHOP);
@@ -196,7 +196,7 @@ fn the_usual_jobs_of_prometheus_find_their_metrics() {
 
 #[test]
 fn an_idle_cluster_writes_nothing_and_hardly_runs() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);

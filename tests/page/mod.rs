@@ -2,8 +2,7 @@
 //! rustc, node and Chromium, and the packages of `package.json`, which `tests/run prepare`
 //! installs; without them the test is skipped.
 
-use crate::observe::cluster;
-use crate::pods::node;
+use crate::{observe::cluster, pods::node};
 
 use std::{
     io::{BufRead, BufReader},
@@ -113,10 +112,10 @@ fn drive(cluster: &Cluster) {
 fn a_browser_shows_and_changes_the_cluster() {
     let test = "a_browser_shows_and_changes_the_cluster";
     if let Some(missing) = missing() {
-        fixture::skip(test, fixture::Missing::Setup, missing);
+        testutil::skip(test, testutil::Missing::Setup, missing);
         return;
     }
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         node::load_image().await;
         let cluster = Cluster::start();
         let web = cluster.commit("web.yaml", WEB);

@@ -146,7 +146,7 @@ fn files() -> Vec<(&'static str, String)> {
 fn a_program_in_a_pod_asks_the_api_as_its_account() {
     let test = "a_program_in_a_pod_asks_the_api_as_its_account";
     if let Some(missing) = kubectl::missing() {
-        return fixture::skip(test, fixture::Missing::Setup, missing);
+        return testutil::skip(test, testutil::Missing::Setup, missing);
     }
     let Some(w) = World::up(test, 2) else { return };
     kubectl::load_image(&w, 2);

@@ -17,7 +17,7 @@ fn server(more: Value) -> Value {
 
 #[test]
 fn a_pod_is_confined_named_and_restarted_as_it_says() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         std::fs::create_dir(dir.path().join("seccomp")).unwrap();

@@ -36,7 +36,7 @@ fn upkeep(rules: Rules, dir: &Path, agent: &Agent) -> Upkeep {
 
 #[test]
 fn pods_leave_for_what_they_use_and_for_what_the_node_lacks() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;

@@ -8,8 +8,7 @@ pub(crate) mod node;
 mod registry;
 mod shown;
 
-use crate::cluster::world;
-use crate::streams::kubectl;
+use crate::{cluster::world, streams::kubectl};
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -205,7 +204,7 @@ fn web() -> Value {
 
 #[test]
 fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -329,7 +328,7 @@ fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
 
 #[test]
 fn pods_end_wait_and_say_why() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -426,7 +425,7 @@ const STOPPING: [&str; 4] =
 async fn die_at(failpoint: &str, dir: &std::path::Path, desired: &[Value]) {
     std::fs::write(dir.join("desired.json"), serde_json::to_vec(desired).unwrap()).unwrap();
     let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", &fixture::test_name(), "--nocapture"])
+        .args(["--exact", &testutil::test_name(), "--nocapture"])
         .env("MAINSTAY_TEST_AGENT", dir)
         .env("MAINSTAY_FAILPOINT", failpoint)
         .stdout(std::process::Stdio::null())
@@ -450,7 +449,7 @@ async fn be_an_agent(dir: &std::path::Path) {
 
 #[test]
 fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         if let Ok(dir) = std::env::var("MAINSTAY_TEST_AGENT") {
             return be_an_agent(dir.as_ref()).await;
         }
@@ -486,7 +485,7 @@ fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
 
 #[test]
 fn a_daemon_that_hangs_is_unknown_and_nothing_starts_twice() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -528,7 +527,7 @@ fn a_daemon_that_hangs_is_unknown_and_nothing_starts_twice() {
 
 #[test]
 fn a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;
@@ -558,7 +557,7 @@ fn a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted() {
 
 #[test]
 fn a_running_container_gets_another_share_of_the_node() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let mut agent = Agent::start(dir.path()).await;

@@ -27,14 +27,14 @@ const INSIDE: &str = "MAINSTAY_TEST_INSIDE";
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Runs a test inside a node of its own: the outer process creates the node, and runs the same test
-/// again inside. `test` must be its full name, as `fixture::test_name` gives it.
+/// again inside. `test` must be its full name, as `testutil::test_name` gives it.
 pub(crate) fn inside(test: &str, body: impl Future<Output = ()>) {
     if std::env::var(INSIDE).is_ok() {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
         return runtime.block_on(body);
     }
     if let Some(missing) = missing() {
-        fixture::skip(test, fixture::Missing::Setup, missing);
+        testutil::skip(test, testutil::Missing::Setup, missing);
         return;
     }
     let node = Node::up();

@@ -85,9 +85,9 @@ async fn sweep(agent: &Agent, dir: &Path) {
 fn a_private_image_is_pulled_as_who_the_pod_names() {
     let test = "registry::a_private_image_is_pulled_as_who_the_pod_names";
     let Some(program) = program() else {
-        return fixture::skip(test, fixture::Missing::Setup, "needs docker-registry");
+        return testutil::skip(test, testutil::Missing::Setup, "needs docker-registry");
     };
-    node::inside(&fixture::test_name(), async move {
+    node::inside(&testutil::test_name(), async move {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let _registry = start(&program, dir.path());

@@ -1,12 +1,14 @@
 //! Volumes with the files of an image.
 
 use bollard::Docker;
-use mainstay::agent::{
-    docker,
-    image::{File, archive},
-    runtime::LogOptions,
+use mainstay::{
+    agent::{
+        docker,
+        image::{File, archive},
+        runtime::LogOptions,
+    },
+    model::session::ObservedPod,
 };
-use mainstay::model::session::ObservedPod;
 use serde_json::json;
 
 use super::{Agent, container, node, pod};
@@ -15,7 +17,7 @@ const IMAGE: &str = "mainstay.test/words:1";
 
 #[test]
 fn the_files_of_an_image_are_a_volume() {
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
         let engine =

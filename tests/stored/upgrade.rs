@@ -185,9 +185,9 @@ fn log(w: &World, node: u8) -> String {
 fn machines_are_replaced_one_after_the_other_while_the_cluster_works() {
     let test = "machines_are_replaced_one_after_the_other_while_the_cluster_works";
     let Some(program) = env::var_os(EARLIER).map(PathBuf::from) else {
-        return fixture::skip(
+        return testutil::skip(
             test,
-            fixture::Missing::Optional,
+            testutil::Missing::Optional,
             format!("{EARLIER} names no program of an earlier release"),
         );
     };

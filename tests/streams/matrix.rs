@@ -93,7 +93,7 @@ fn web(replicas: u32) -> String {
 fn everyday_commands_on_pods_that_run() {
     let test = "everyday_commands_on_pods_that_run";
     if let Some(missing) = kubectl::missing() {
-        fixture::skip(test, fixture::Missing::Setup, missing);
+        testutil::skip(test, testutil::Missing::Setup, missing);
         return;
     }
     let Some(w) = World::up(test, 3) else { return };
@@ -104,9 +104,9 @@ fn everyday_commands_on_pods_that_run() {
     w.healthy(1, &commit);
     for version in [kubectl::NEWEST, kubectl::OLDEST] {
         let Some(program) = kubectl::prepared(version) else {
-            fixture::skip(
+            testutil::skip(
                 test,
-                fixture::Missing::Setup,
+                testutil::Missing::Setup,
                 format!("with kubectl {version}, which tests/run prepare makes"),
             );
             continue;

@@ -5,8 +5,7 @@
 pub(crate) mod kubectl;
 mod matrix;
 
-use crate::clients::environment;
-use crate::cluster::world;
+use crate::{clients::environment, cluster::world};
 
 use std::{io::Write, process::Stdio, time::Duration};
 
@@ -35,7 +34,7 @@ fn shell(name: &str, script: &str) -> Value {
 /// Starts servers on both nodes, and an agent on the first; kubectl uses the server of the second.
 fn begin(test: &str) -> Option<(World, Kubectl)> {
     if let Some(missing) = kubectl::missing() {
-        fixture::skip(test, fixture::Missing::Setup, missing);
+        testutil::skip(test, testutil::Missing::Setup, missing);
         return None;
     }
     let w = World::up(test, 2)?;

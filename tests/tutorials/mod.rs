@@ -103,10 +103,10 @@ impl Drop for Desk {
 fn what_articles_print_can_be_typed() {
     let test = "what_articles_print_can_be_typed";
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
-        fixture::skip(test, fixture::Missing::Setup, "needs kubectl");
+        testutil::skip(test, testutil::Missing::Setup, "needs kubectl");
         return;
     }
-    node::inside(&fixture::test_name(), async {
+    node::inside(&testutil::test_name(), async {
         node::load_as(&["nginx:1.14.2", "nginx:1.16.1"], &["/testpod", "serve", "80"]).await;
         node::load_as(&["hello-world:1.0"], &["/testpod", "serve", "8080"]).await;
         let desk = Desk::new();

@@ -441,9 +441,9 @@ mod tests {
             let made = works(Command::new(make[0]).args(&make[1..]).arg(&image))
                 && works(Command::new("mount").args(["-o", "loop,prjquota"]).args([&image, &at]));
             if !made {
-                fixture::skip(
-                    &fixture::test_name(),
-                    fixture::Missing::Optional,
+                testutil::skip(
+                    &testutil::test_name(),
+                    testutil::Missing::Optional,
                     format!("needs root, {} and a kernel with project quotas", make[0]),
                 );
                 continue;
@@ -499,7 +499,7 @@ mod tests {
         fs::write(deep.join("f"), "1").unwrap();
         fs::set_permissions(deep.join("f"), fs::Permissions::from_mode(0o600)).unwrap();
         if lchown(dir.path(), None, Some(7)).is_err() {
-            return fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
+            return testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs root");
         }
         give_to_group(dir.path(), 2000, false).unwrap();
         let facts = |path: &Path| fs::metadata(path).map(|m| (m.gid(), m.mode() & 0o7777)).unwrap();

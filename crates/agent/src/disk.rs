@@ -554,7 +554,7 @@ mod tests {
         let probe = dir.path().join("probe");
         fs::write(&probe, "").unwrap();
         if chown(&probe, Some(7), Some(7)).is_err() {
-            return fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
+            return testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs root");
         }
         let facts = |path: &Path| {
             let meta = fs::metadata(path).unwrap();
@@ -601,7 +601,7 @@ mod tests {
             nix::Result::Ok(())
         };
         if std::thread::spawn(run).join().unwrap().is_err() {
-            fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
+            testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs root");
         }
     }
 

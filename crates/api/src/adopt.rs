@@ -208,8 +208,8 @@ fn failure(view: &View, key: &Key, why: CommitFailure) -> Failure {
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
-    use fixture::{Cluster, key};
     use serde_json::json;
+    use testutil::{Cluster, key};
 
     use super::*;
 

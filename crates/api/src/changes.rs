@@ -87,8 +87,8 @@ fn has_news(view: &View, cursor: Revision) -> bool {
 #[cfg(test)]
 mod tests {
     use axum::{body::Body, extract::Request};
-    use fixture::Cluster;
     use serde_json::{Value, json};
+    use testutil::Cluster;
     use tower::ServiceExt;
 
     use super::*;

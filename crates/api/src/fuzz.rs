@@ -13,8 +13,8 @@ use axum::{
 };
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use engine::{Caps, feed, feed_text};
-use fixture::{Cluster, START};
 use serde_json::{Value, json};
+use testutil::{Cluster, START};
 use tower::ServiceExt;
 
 use super::{

@@ -1,8 +1,8 @@
 //! The verbs of the command line, for a user with rights in one namespace.
 
 use axum::{body::to_bytes, extract::Request};
-use fixture::Cluster;
 use serde_json::{Value, json};
+use testutil::Cluster;
 
 use crate::{Peer, routers, tests::Fake};
 

@@ -14,7 +14,6 @@ use axum::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use expect_test::expect;
-use fixture::{BAD, Cluster, FIRST, SECOND, START, unscheduled_status};
 use futures_util::{FutureExt, future::BoxFuture};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -24,6 +23,7 @@ use model::{CommitId, CommitName, Key, NodeName, Object, Problem, RequestId, Tim
 use report::{LogFacts, NodeVerdict, PlanReport, Sample, Spread};
 use serde_json::{Value, json};
 use state::{Adopt, Command, DesiredObject, MAIN_SOURCE, Op, Origin, Outcome, State, View};
+use testutil::{BAD, Cluster, FIRST, SECOND, START, unscheduled_status};
 use tokio::sync::watch;
 use tower::{Service, ServiceExt};
 use trust::TokenKey;
@@ -785,9 +785,9 @@ pub(crate) fn promtool(arguments: &[&str], input: &str) {
     let mut child = match started {
         Ok(child) => child,
         Err(e) => {
-            fixture::skip(
-                &fixture::test_name(),
-                fixture::Missing::Setup,
+            testutil::skip(
+                &testutil::test_name(),
+                testutil::Missing::Setup,
                 format!("promtool (Debian package prometheus) does not start: {e}"),
             );
             return;

@@ -62,7 +62,7 @@ mod tests {
         body::{Body, to_bytes},
         extract::Request,
     };
-    use fixture::Cluster;
+    use testutil::Cluster;
     use tower::ServiceExt;
 
     use super::*;

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     fn report(name: &str, bytes: usize) -> PodReport {
-        let (key, status) = (fixture::key(&format!("Pod/shop/{name}")), json!("x".repeat(bytes)));
+        let (key, status) = (testutil::key(&format!("Pod/shop/{name}")), json!("x".repeat(bytes)));
         PodReport { key, uid: name.to_owned(), status, gone: false }
     }
 

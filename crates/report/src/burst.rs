@@ -97,10 +97,10 @@ fn is_final(view: &View) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fixture::{Cluster, SECOND};
     use model::CommitName;
     use serde_json::json;
     use state::{Command, Expect, Op, OutboxItem};
+    use testutil::{Cluster, SECOND};
 
     use super::*;
 
@@ -149,7 +149,7 @@ mod tests {
     fn what_has_no_file_neither_begins_a_burst_nor_prolongs_it() {
         let (mut cluster, mut burst) = shown();
         let event = |cluster: &mut Cluster| {
-            let regarding = fixture::key("Deployment.apps/shop/web");
+            let regarding = testutil::key("Deployment.apps/shop/web");
             let reason = "Something".to_owned();
             let new = state::NewEvent {
                 regarding,

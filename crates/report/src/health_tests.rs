@@ -1,10 +1,10 @@
 //! What the reports say of objects that are not healthy.
 
 use expect_test::expect;
-use fixture::{Cluster, FIRST, SECOND, START, desired, key, unscheduled_status};
 use model::{CommitId, CommitName, Object, Revision, Timestamp};
 use serde_json::{Value, json};
 use state::{Command, MAIN_SOURCE, Op};
+use testutil::{Cluster, FIRST, SECOND, START, desired, key, unscheduled_status};
 
 use super::*;
 

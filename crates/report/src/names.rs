@@ -199,8 +199,8 @@ fn app(source: &SourceState<'_>) -> Sample {
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
-    use fixture::{Cluster, SECOND, START};
     use serde_json::json;
+    use testutil::{Cluster, SECOND, START};
 
     use super::*;
 
@@ -259,7 +259,7 @@ mod tests {
             argocd_app_sync_total{namespace=mainstay name=main project=default dest_server=https://kubernetes.default.svc phase=Succeeded dry_run=false} 1
         "#]],
         );
-        let first = fixture::FIRST;
+        let first = testutil::FIRST;
         cluster.adopt(SECOND, Some(first), 3, "web:2");
         cluster.source(SECOND, false);
         check(

@@ -80,7 +80,7 @@ fn fits(node: &NodeSummary, cpu_milli: i64, memory_bytes: i64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use fixture::Cluster;
+    use testutil::Cluster;
 
     use super::*;
 

@@ -169,8 +169,8 @@ fn line(view: &View, notice: &Notice) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use fixture::{Cluster, FIRST};
     use model::{CommitName, Timestamp};
+    use testutil::{Cluster, FIRST};
 
     use super::*;
 
@@ -231,8 +231,8 @@ mod tests {
 
     #[test]
     fn bitbucket_and_azure_devops_get_their_own_formats() {
-        let mut cluster = fixture::Cluster::web();
-        cluster.source(fixture::FIRST, true);
+        let mut cluster = testutil::Cluster::web();
+        cluster.source(testutil::FIRST, true);
         let notice = notice_of(CommitState::Healthy, "");
         let requests = [NoticeKind::Bitbucket, NoticeKind::AzureDevops].map(|kind| {
             let request = super::notice(cluster.state.view(), kind, "prod", &notice);

@@ -55,7 +55,7 @@ pub fn overview(view: &View, log: LogFacts) -> Overview {
 
 #[cfg(test)]
 mod tests {
-    use fixture::{Cluster, FIRST, START};
+    use testutil::{Cluster, FIRST, START};
 
     use super::*;
 

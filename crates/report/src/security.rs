@@ -333,8 +333,8 @@ fn default_namespace(view: &View) -> Option<SecurityLine> {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use fixture::Cluster;
     use serde_json::{Value, json};
+    use testutil::Cluster;
 
     use super::*;
 

@@ -1,10 +1,10 @@
 use std::collections::BTreeSet;
 
 use expect_test::{Expect, expect};
-use fixture::{BAD, Cluster, FIRST, SECOND, START, desired, key, unscheduled_status};
 use model::{CommitId, CommitName, MAIN_SOURCE, Revision, Timestamp};
 use serde_json::json;
 use state::View;
+use testutil::{BAD, Cluster, FIRST, SECOND, START, desired, key, unscheduled_status};
 
 use super::{metrics::METRICS, *};
 

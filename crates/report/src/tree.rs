@@ -133,7 +133,7 @@ fn branches(nodes: &[TreeNode], before: &str, text: &mut String) {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use fixture::Cluster;
+    use testutil::Cluster;
 
     use super::*;
 

@@ -112,9 +112,9 @@ fn of_a_file_that_is_sealed_whole_the_values_stay_sealed() {
 #[test]
 fn only_secrets_and_configmaps_may_be_sealed_whole() {
     let Some(program) = sops() else {
-        return fixture::skip(
-            &fixture::test_name(),
-            fixture::Missing::Setup,
+        return testutil::skip(
+            &testutil::test_name(),
+            testutil::Missing::Setup,
             "no sops to seal with",
         );
     };
@@ -429,9 +429,9 @@ fn round(name: &str, rule: &Rule, only_encrypted: bool) {
     assert!(!sealed.contains("hunter1"), "a comment shows what was sealed: {sealed}");
     assert!(seal(&sealed, &order).unwrap_err().to_string().contains("sealed already"));
     let Some(program) = sops() else {
-        fixture::skip(
-            &fixture::test_name(),
-            fixture::Missing::Setup,
+        testutil::skip(
+            &testutil::test_name(),
+            testutil::Missing::Setup,
             format!("no sops to open {name} with"),
         );
         return;
@@ -465,9 +465,9 @@ fn what_is_sealed_here_is_opened_by_sops() {
 #[test]
 fn what_sops_seals_now_is_opened_here() {
     let Some(program) = sops() else {
-        return fixture::skip(
-            &fixture::test_name(),
-            fixture::Missing::Setup,
+        return testutil::skip(
+            &testutil::test_name(),
+            testutil::Missing::Setup,
             "no sops to seal with",
         );
     };

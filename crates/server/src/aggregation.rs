@@ -258,8 +258,8 @@ async fn propose(store: &Store, commands: Vec<Command>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fixture::Cluster;
     use serde_json::json;
+    use testutil::Cluster;
 
     use super::*;
 

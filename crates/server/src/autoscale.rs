@@ -253,7 +253,7 @@ mod tests {
             .stderr(std::process::Stdio::null())
             .spawn();
         let Ok(child) = started else {
-            fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs prometheus");
+            testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs prometheus");
             return;
         };
         let _running = Running(child);

@@ -1,8 +1,8 @@
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use expect_test::{Expect, expect};
-use fixture::{Cluster, unscheduled_status};
 use ratatui::{buffer::Buffer, layout::Rect};
 use serde_json::json;
+use testutil::{Cluster, unscheduled_status};
 
 use super::{
     draw::draw,

@@ -302,7 +302,7 @@ async fn a_silent_resolver_costs_its_time_once() {
 #[test]
 fn the_c_library_finds_a_name_with_its_first_questions() {
     if std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() != 0) {
-        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs root");
+        testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs root");
         return;
     }
     let in_namespace = || {

@@ -112,7 +112,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
         return;
     }
     if Command::new("dockerd").arg("--version").output().is_err() {
-        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs dockerd");
+        testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs dockerd");
         return;
     }
     let cluster = Cluster::up(2);

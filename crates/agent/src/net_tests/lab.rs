@@ -50,7 +50,7 @@ pub(super) fn may_run() -> bool {
     } else {
         return true;
     };
-    fixture::skip(&fixture::test_name(), fixture::Missing::Setup, why);
+    testutil::skip(&testutil::test_name(), testutil::Missing::Setup, why);
     false
 }
 

@@ -389,7 +389,7 @@ async fn udp_clients_follow_the_endpoints() {
     }
     let lab = Lab::new();
     if std::process::Command::new("conntrack").arg("-V").output().is_err() {
-        fixture::skip(&fixture::test_name(), fixture::Missing::Setup, "needs conntrack");
+        testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs conntrack");
         return;
     }
     lab.serve_udp("p1", 5353);

@@ -305,9 +305,9 @@ async fn a_full_table_of_connections_is_named_until_it_has_room() {
     reaches(&proxies[0], direct.clone()).await;
     let limit = inside(&fabric.path("n1"), TableSize::read).unwrap().limit;
     if !(1..=ENTRIES_MAX).contains(&limit) {
-        return fixture::skip(
-            &fixture::test_name(),
-            fixture::Missing::Optional,
+        return testutil::skip(
+            &testutil::test_name(),
+            testutil::Missing::Optional,
             "this machine tracks too many connections to fill its table",
         );
     }

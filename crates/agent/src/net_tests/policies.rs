@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use fixture::Cluster;
 use k8s_openapi::api::{core::v1::Pod, networking::v1::NetworkPolicy};
 use node::rules::{Facts, Family, LocalPod, build};
 use policy::network::{Connection, refusals, resolved};
 use serde_json::{Value, json};
+use testutil::Cluster;
 
 use super::{
     super::{command::Netns, iptables::Iptables, network},

@@ -9,10 +9,10 @@ use axum::{
     routing::get,
 };
 use expect_test::expect;
-use fixture::Cluster;
 use futures_util::{StreamExt, stream};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use testutil::Cluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::identity::on_behalf_of;
@@ -317,6 +317,6 @@ async fn an_api_service_is_written_with_every_verb() {
 async fn an_api_service_is_committed_like_other_objects() {
     let backend = Fake::committing(&Cluster::web());
     done(&backend, "POST", SERVICES, "json", registration("wardle.example.com", "v1alpha1")).await;
-    let key = fixture::key(&format!("APIService.apiregistration.k8s.io//{NAME}"));
+    let key = testutil::key(&format!("APIService.apiregistration.k8s.io//{NAME}"));
     assert!(backend.views.borrow().origin(&key).is_some(), "{:?}", backend.requests());
 }

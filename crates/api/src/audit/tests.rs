@@ -5,9 +5,9 @@ use axum::{
     http::{Request, StatusCode},
 };
 use expect_test::{Expect, expect};
-use fixture::Cluster;
 use model::Timestamp;
 use serde_json::{Value, json};
+use testutil::Cluster;
 use tower::ServiceExt;
 
 use super::{

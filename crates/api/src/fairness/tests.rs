@@ -5,7 +5,7 @@ use axum::{
     http::{Request, StatusCode},
 };
 use expect_test::{Expect, expect};
-use fixture::Cluster;
+use testutil::Cluster;
 use tower::ServiceExt;
 
 use super::{

@@ -258,7 +258,7 @@ fn a_date_is_written_as_http_wants_it() {
 }
 
 fn server() -> crate::Front {
-    crate::routers(crate::tests::Fake::direct(&fixture::Cluster::empty())).tls
+    crate::routers(crate::tests::Fake::direct(&testutil::Cluster::empty())).tls
 }
 
 /// Sends a `GET` for a path, as an administrator.

@@ -23,11 +23,11 @@ use axum::{
     response::Response,
 };
 use expect_test::{Expect, expect};
-use fixture::{Cluster, FIRST};
 use futures_util::StreamExt;
 use model::Object;
 use serde_json::{Value, json};
 use state::{Command, Expect as Assume, Op, Part};
+use testutil::{Cluster, FIRST};
 use tower::ServiceExt;
 
 use crate::{

@@ -1,7 +1,7 @@
 use expect_test::{Expect, expect};
-use fixture::Cluster;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
+use testutil::Cluster;
 
 use super::{
     find::{self, Destination},

@@ -13,11 +13,11 @@ use axum::{
     response::Response,
     routing::get,
 };
-use fixture::Cluster;
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use testutil::Cluster;
 use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{Message, protocol::Role},

@@ -7,12 +7,12 @@ use axum::{
     http::{Request, StatusCode, header},
 };
 use expect_test::expect;
-use fixture::{Cluster, START};
 use k8s_openapi::api::authentication::v1::TokenRequestSpec;
 use model::{Key, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use state::{Command, Op, View};
+use testutil::{Cluster, START};
 use tower::ServiceExt;
 
 use super::*;

@@ -291,9 +291,9 @@ fn a_repository_of_another_user_is_denied_with_the_way_out() {
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
     if std::os::unix::fs::chown(world.origin(), Some(12_345), None).is_err() {
-        fixture::skip(
-            &fixture::test_name(),
-            fixture::Missing::Setup,
+        testutil::skip(
+            &testutil::test_name(),
+            testutil::Missing::Setup,
             "only root can give a folder to another user",
         );
         return;

@@ -25,7 +25,7 @@ fn run(program: &str, args: &[&str]) -> String {
 fn lacks(test: &str, program: &str) -> bool {
     let lacks = Command::new(program).arg("--version").output().is_err();
     if lacks {
-        fixture::skip(test, fixture::Missing::Setup, format!("needs {program}"));
+        testutil::skip(test, testutil::Missing::Setup, format!("needs {program}"));
     }
     lacks
 }

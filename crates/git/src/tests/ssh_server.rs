@@ -26,9 +26,9 @@ impl Sshd {
     /// Starts a server with its keys in `dir`; `None`, with a printed reason, without sshd.
     pub(super) fn start(dir: &Path) -> Option<Self> {
         if !Path::new("/usr/sbin/sshd").exists() {
-            fixture::skip(
-                &fixture::test_name(),
-                fixture::Missing::Setup,
+            testutil::skip(
+                &testutil::test_name(),
+                testutil::Missing::Setup,
                 "/usr/sbin/sshd is not installed (apt-get install openssh-server)",
             );
             return None;
@@ -40,7 +40,7 @@ impl Sshd {
         }
         fs::copy(dir.join("client.pub"), dir.join("authorized_keys")).unwrap();
         fs::create_dir_all("/run/sshd").unwrap();
-        let port = fixture::reserve_port();
+        let port = testutil::reserve_port();
         // A home folder without start-up files, so that the user's shell settings do not affect the
         // test.
         let config = format!(

@@ -114,9 +114,9 @@ async fn a_request_that_reached_a_pod_is_not_sent_again() {
 #[tokio::test]
 async fn clients_of_ipv6_are_answered_in_a_cluster_with_ipv6() {
     if TcpListener::bind("[::]:0").await.is_err() {
-        return fixture::skip(&fixture::test_name(), fixture::Missing::Optional, "needs IPv6");
+        return testutil::skip(&testutil::test_name(), testutil::Missing::Optional, "needs IPv6");
     }
-    let port = fixture::reserve_port();
+    let port = testutil::reserve_port();
     let backend = Backend::echoing().await;
     let world = World::at(([0, 0, 0, 0], port).into(), all(&[backend.at], &[])).await;
     let at = SocketAddr::from((Ipv6Addr::LOCALHOST, port));

@@ -2,10 +2,10 @@
 
 use std::{net::SocketAddr, path::Path, process::Stdio, time::Duration};
 
-use fixture::{Missing, skip, test_name};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use testutil::{Missing, skip, test_name};
 use tokio::{
     net::TcpStream,
     process::Command,

@@ -9,7 +9,7 @@ use super::*;
 /// A commit that scales the Deployment, and has enough ConfigMaps after it for two parts.
 fn large_commit() -> Candidate {
     let commit = CommitId::parse(SECOND).unwrap();
-    let mut wanted = fixture::desired(&commit, 5, "web:1");
+    let mut wanted = testutil::desired(&commit, 5, "web:1");
     for name in ["one", "two"] {
         let map = json!({
             "apiVersion": "v1", "kind": "ConfigMap",

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fixture::{Cluster, START};
 use k8s_openapi::api::{
     apps::v1::Deployment,
     core::v1::{Event, Node, Pod},
@@ -10,6 +9,7 @@ use k8s_openapi::api::{
 use model::{Clocks, NodeName, RequestId, Timestamp};
 use serde_json::{Value, json};
 use state::Entry;
+use testutil::{Cluster, START};
 
 use crate::{Agents, Driver, ServerFacts, entries, fit_in_entry};
 

@@ -8,10 +8,10 @@ mod session;
 
 use std::time::Duration;
 
-use fixture::{Cluster, FIRST, SECOND, START, key};
 use model::{CommitFailure, CommitId, CommitName, Timestamp};
 use serde_json::json;
 use state::{Command, Op, OutboxItem};
+use testutil::{Cluster, FIRST, SECOND, START, key};
 
 use super::*;
 

@@ -2,12 +2,12 @@
 
 use std::num::NonZero;
 
-use fixture::{Cluster, FIRST, START};
 use kinds::NoticeKind;
 use model::CommitName;
 use plan::Hearer;
 use serde_json::json;
 use state::{Command, OutboxItem};
+use testutil::{Cluster, FIRST, START};
 
 use super::{at, first, name};
 use crate::{PublishPolicy, PublishWork, Publisher};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use fixture::{Cluster, key};
 use model::{
     Object, RequestId, Revision, Timestamp,
     session::{Hello, Survivor, ToAgent, ToServer},
 };
 use serde_json::json;
 use state::{Command, Draft, LOG_VERSION, Op, Outcome, Refusal};
+use testutil::{Cluster, key};
 
 use super::drive::{clocks, n1, settle};
 use crate::{Agents, Driver, Reply, Session, SessionWork, greeting, reply};

@@ -76,8 +76,8 @@ fn seconds(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use fixture::{Cluster, SECOND, desired};
     use model::CommitId;
+    use testutil::{Cluster, SECOND, desired};
 
     use super::*;
 

@@ -30,18 +30,18 @@ pub(super) fn split_removals(mut parts: Vec<Adopt>) -> Vec<Command> {
 
 #[cfg(test)]
 mod tests {
-    use fixture::{Cluster, FIRST, SECOND};
     use k8s_openapi::api::core::v1::ConfigMap;
     use model::{CommitId, Object};
     use serde_json::json;
     use state::{ENTRY_BYTES_MAX, MAIN_SOURCE};
+    use testutil::{Cluster, FIRST, SECOND};
 
     use super::*;
 
     #[test]
     fn a_commit_that_deletes_20000_objects_fits_in_log_entries() {
         let mut cluster = Cluster::web();
-        let service = fixture::key("Service/shop/web");
+        let service = testutil::key("Service/shop/web");
         let map = |n| Key::of::<ConfigMap>("shop", &format!("{}-{n}", "settings".repeat(8)));
         let deletes: Vec<Key> = (0..20_000).map(map).chain([service.clone()]).collect();
         let record = Cluster::record(SECOND, &json!({ "state": "Admitted" }));

@@ -47,7 +47,7 @@ pub fn record(
 
 #[cfg(test)]
 mod tests {
-    use fixture::{Cluster, FIRST};
+    use testutil::{Cluster, FIRST};
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! Drift: objects that are created again after a loss, and objects that are not.
 
-use fixture::Cluster;
 use k8s_openapi::api::core::v1::Namespace;
 use model::Key;
 use serde_json::json;
 use state::{Command, MAIN_SOURCE, Op};
+use testutil::Cluster;
 
 use crate::delivery::drift::{gone, note, put_back};
 

@@ -5,8 +5,8 @@
 #![allow(clippy::disallowed_methods, reason = "a test that writes what it drew")]
 
 use expect_test::expect_file;
-use fixture::{Cluster, START};
 use serde_json::{Value, json};
+use testutil::{Cluster, START};
 
 use super::{cluster_svg, tree_svg};
 use crate::tree;

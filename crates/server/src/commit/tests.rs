@@ -1,5 +1,4 @@
 use expect_test::{Expect, expect};
-use fixture::{Cluster, FIRST, SECOND};
 use git::Message;
 use kinds::GitSourceSpec;
 use model::{Key, Timestamp};
@@ -9,10 +8,13 @@ use render::{
 };
 use seal::Keyring;
 use serde_json::{Value, json};
+use testutil::{Cluster, FIRST, SECOND};
 
 use super::{gather::change, *};
-use crate::rendered_commit::RenderedCommit;
-use crate::rendered_commit::tests::{World, map};
+use crate::rendered_commit::{
+    RenderedCommit,
+    tests::{World, map},
+};
 
 /// Checks the result of a client's write. The client has seen the first commit; the second one,
 /// with five replicas of `web:1`, is running already.
