@@ -16,7 +16,7 @@ pub use seal;
 
 pub use state;
 
-pub use trust;
+pub use pki;
 
 pub use raft;
 

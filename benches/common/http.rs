@@ -11,8 +11,9 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::Result;
 use mainstay::{
+    pki,
+    pki::{ALPN_HTTP, KeyFiles, Leaf},
     server::PKI,
-    trust::{self, ALPN_HTTP, KeyFiles, Leaf},
 };
 
 /// Most bytes of one read.
@@ -42,7 +43,7 @@ impl Client {
             days: 1,
         };
         let issued = ca.issue(&leaf, super::now()?)?;
-        let tls = trust::client(ca.certificate(), &issued, b"http/1.1")?;
+        let tls = pki::client(ca.certificate(), &issued, b"http/1.1")?;
         Ok(Self { tls: TlsConnector::from(tls), address })
     }
 
@@ -144,5 +145,5 @@ impl Connection {
 /// The TLS configuration of a plain server with the keys in `dir`: the same as that of the API.
 pub(crate) fn server_tls(dir: &Path) -> Result<Arc<rustls::ServerConfig>> {
     let keys = KeyFiles::new(dir.join(PKI));
-    Ok(trust::server(&keys.ca_certificate()?, &keys.issued("server")?, &ALPN_HTTP)?)
+    Ok(pki::server(&keys.ca_certificate()?, &keys.issued("server")?, &ALPN_HTTP)?)
 }

@@ -18,9 +18,9 @@ use std::{
 use mainstay::{
     config::{NetworkConfig, ServerConfig, SourceConfig},
     model::{CommitId, Timestamp},
+    pki::{Ca, KeyFiles},
     server::{PKI, Server, Setup, server_leaf},
     state::{Command as StateCommand, View},
-    trust::{Ca, KeyFiles},
 };
 
 /// Any failure ends a measurement: no caller handles it.

@@ -10,7 +10,7 @@ use super::{
     client::Client,
     login::{Credential, Login, Program},
 };
-use crate::trust::{self, CertifiedKey};
+use crate::{pki, pki::CertifiedKey};
 
 /// Names a cluster and its user: by the cluster's folder, or by a kubeconfig.
 #[derive(clap::Args, Debug)]
@@ -54,7 +54,7 @@ fn of_kubeconfig(path: &Path) -> Result<Client, Error> {
     let server = cluster["server"].as_str().unwrap_or_default();
     let certificate = pem(&user, "client-certificate")?.zip(pem(&user, "client-key")?);
     let issued = certificate.map(|(certificate, key)| CertifiedKey { certificate, key });
-    let tls = trust::client_of(&ca, issued.as_ref(), b"http/1.1");
+    let tls = pki::client_of(&ca, issued.as_ref(), b"http/1.1");
     let tls = tls.map_err(|e| wrong(e.to_string()))?;
     let token = user["token"].as_str();
     let login = if issued.is_some() || token.is_some() {
@@ -95,7 +95,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{cli::client::tests::Folder, trust::KeyFiles};
+    use crate::{cli::client::tests::Folder, pki::KeyFiles};
 
     #[tokio::test]
     async fn a_kubeconfig_names_its_user_by_certificate_or_token() {

@@ -22,10 +22,10 @@ use super::{
     renewal,
 };
 use crate::{
-    agent::{self, Agent, survey::Plans},
-    config::{
-        self, AgentConfig, IngressConfig, ResolverAddress, ShutdownGroup, TunnelUse, read_yaml,
-    },
+    agent,
+    agent::{Agent, survey::Plans},
+    config,
+    config::{AgentConfig, IngressConfig, ResolverAddress, ShutdownGroup, TunnelUse, read_yaml},
     model::NodeName,
     node::{
         dns::Resolvers,
@@ -36,8 +36,9 @@ use crate::{
         shutdown::PriorityGroup,
         survey::{Finding, Weight, findings},
     },
+    pki,
+    pki::{CertifiedKey, KeyFiles, Request, private_dir},
     server::{JoinAnswer, JoinRequest, JoinRole, PKI, join_path},
-    trust::{self, CertifiedKey, KeyFiles, Request, private_dir},
 };
 
 /// The default folder of the agent.
@@ -260,7 +261,7 @@ async fn join(
     config: AgentConfig,
 ) -> Result<(), Error> {
     let keys = KeyFiles::new(dir.join(PKI));
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     let request = Request::new().map_err(ours)?;
     let node = node_of(&config)?;
     let body = JoinRequest {

@@ -22,12 +22,14 @@ use super::{
 };
 use crate::{
     config::ServerConfig,
-    seal::{self, Keyring},
+    pki,
+    pki::{Ca, KeyFiles, TokenKey, private_dir, write_private},
+    seal,
+    seal::Keyring,
     server::{
         BACKUP_PATH, Backup, PKI, begin_from, check_source, server_leaf, view_of_folder,
         with_stored_settings,
     },
-    trust::{self, Ca, KeyFiles, TokenKey, private_dir, write_private},
 };
 
 /// Write the whole cluster into one file: its objects, its keys and its configuration
@@ -205,7 +207,7 @@ fn write_server(
     config: &ServerConfig,
     backup: &Backup,
 ) -> Result<(), Error> {
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     let ca = Ca::from_pem(&backup.ca_certificate, &backup.ca_key).map_err(ours)?;
     let token_key = TokenKey::from_pem(&backup.token_key).map_err(ours)?;
     let leaf = server_leaf(&server::certificate_names(config)?, backup.view.config());

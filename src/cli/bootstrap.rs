@@ -14,8 +14,9 @@ use crate::{
     config::{ServerConfig, SourceConfig},
     git,
     kinds::GitReference,
-    server::{self as servers, PKI, check_source},
-    trust::KeyFiles,
+    pki::KeyFiles,
+    server as servers,
+    server::{PKI, check_source},
 };
 
 /// The first files of an empty repository, below the folder that the cluster follows.

@@ -21,8 +21,9 @@ use super::{
     progress::Progress,
 };
 use crate::{
+    pki,
+    pki::{Answer, AskError, KeyFiles},
     report::ClusterStatus,
-    trust::{self, Answer, AskError, KeyFiles},
 };
 
 /// The time limit for the connection to the only server that is known.
@@ -72,7 +73,7 @@ impl Client {
         let tls = keys
             .ca_certificate()
             .and_then(|ca| Ok((ca, keys.issued("admin")?)))
-            .and_then(|(ca, admin)| trust::client(&ca, &admin, b"http/1.1"))
+            .and_then(|(ca, admin)| pki::client(&ca, &admin, b"http/1.1"))
             .map_err(|e| Error::yours(format!("the keys in {}: {e}", dir.join("pki").display())))?;
         let login = Credential::new(tls, None).map(Login::Fixed).map_err(&wrong)?;
         Self::new(&endpoints.api, login).map_err(wrong)
@@ -210,7 +211,7 @@ impl Client {
         credential.authorize(&mut request);
         let request = request.map(|_| axum::body::Body::from_stream(stream));
         let server = self.servers().first().cloned().unwrap_or_default();
-        let sent = trust::send(Some(credential.tls), &server, request, CONNECT_MAX).await;
+        let sent = pki::send(Some(credential.tls), &server, request, CONNECT_MAX).await;
         let response = sent.map_err(|e| self.unanswered(&e))?;
         if response.status().is_success() {
             return Ok(());
@@ -248,7 +249,7 @@ impl Client {
         let mut last = AskError::Unreachable("no address is known".to_owned());
         for server in servers {
             let tls = Some(credential.tls.clone());
-            match trust::open(tls, &server, request.clone(), connect).await {
+            match pki::open(tls, &server, request.clone(), connect).await {
                 Ok(response) => {
                     self.prefer(&server);
                     if response.status() == StatusCode::UNAUTHORIZED {
@@ -348,7 +349,7 @@ pub(super) mod tests {
     use super::*;
     use crate::{
         model::Timestamp,
-        trust::{Ca, Leaf},
+        pki::{Ca, Leaf},
     };
 
     /// The folder of a cluster, whose servers a test starts and ends.
@@ -371,7 +372,7 @@ pub(super) mod tests {
         /// Serves over TLS with certificates on both sides, until the task is aborted.
         pub(in crate::cli) async fn serve(&self, routes: Router) -> (String, JoinHandle<()>) {
             let server = self.ca.issue(&leaf("server"), now()).unwrap();
-            let tls = trust::server(self.ca.certificate(), &server, &[b"http/1.1"]).unwrap();
+            let tls = pki::server(self.ca.certificate(), &server, &[b"http/1.1"]).unwrap();
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();
             let acceptor = TlsAcceptor::from(tls);

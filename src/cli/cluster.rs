@@ -16,10 +16,13 @@ use super::{
 use crate::{
     config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
     kinds::GitReference,
-    plan::cluster::token::{self, Role, Token},
+    pki::{Ca, KeyFiles, private_dir, write_private},
+    plan::cluster::{
+        token,
+        token::{Role, Token},
+    },
     server::{OWN_BRANCH, PKI, Setup, check_settings, check_source, own_branch, server_leaf},
     state::Command,
-    trust::{Ca, KeyFiles, private_dir, write_private},
 };
 
 /// Seconds for which the first token is valid: a day, as with kubeadm.
@@ -139,7 +142,7 @@ pub(super) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
     }
     let (keys, config) = (KeyFiles::new(dir.join(PKI)), &config);
     let cluster = config.network.cluster(&machine::random_id()).map_err(Error::yours)?;
-    let ours = |e: crate::trust::Error| Error::ours(e.to_string());
+    let ours = |e: crate::pki::Error| Error::ours(e.to_string());
     let (ca, names) = (write_ca(&keys)?, server::certificate_names(config)?);
     let issued = ca.issue(&server_leaf(&names, Some(&cluster)), machine::now()).map_err(ours)?;
     let token = Token::from_random(rand::random());
@@ -170,7 +173,7 @@ pub(super) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
 
 /// Makes the CA, the key of tokens and the administrator's keys.
 fn write_ca(keys: &KeyFiles) -> Result<Ca, Error> {
-    let ours = |e: crate::trust::Error| Error::ours(e.to_string());
+    let ours = |e: crate::pki::Error| Error::ours(e.to_string());
     let now = machine::now();
     let ca = Ca::generate(&machine::random_id(), now).map_err(ours)?;
     let admin = ca.issue(&admin_leaf(), now).map_err(ours)?;

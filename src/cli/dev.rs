@@ -21,18 +21,19 @@ use super::{
     server_pages,
 };
 use crate::{
-    agent::{self, Agent},
+    agent,
+    agent::Agent,
     config::{
         AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
         SourceConfig, WritesConfig,
     },
-    git,
-    ingress::{self, PortState},
+    git, ingress,
+    ingress::PortState,
     model::NodeName,
     node::{dns::Resolvers, paths::Tunnel, pressure::Signal, rules::ProxyMode},
+    pki::{Ca, KeyFiles, Leaf, write_private},
     server::{OWN_BRANCH, PKI, Server, Setup, node_leaf_of, own_branch, server_leaf},
     state::{ClusterConfig, Command as StateCommand},
-    trust::{Ca, KeyFiles, Leaf, write_private},
 };
 
 /// Seconds that a start may take until server and agent are ready.

@@ -8,8 +8,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::Error;
 use crate::{
+    pki,
+    pki::{AskError, AskLimits},
     server::LEADER_HEADER,
-    trust::{self, AskError, AskLimits},
 };
 
 /// The limits of an answer. The answer takes long when the log admits a new server meanwhile, which
@@ -37,7 +38,7 @@ impl JoinClient {
             let text = format!("--ca-hash {ca_hash:?} is not a hash: it looks like sha256:1f3a…");
             return Err(Error::yours(text).hint("`mainstay token create` on a server prints it"));
         }
-        let tls = trust::client_pinned(&ca_hash.to_lowercase(), b"http/1.1");
+        let tls = pki::client_pinned(&ca_hash.to_lowercase(), b"http/1.1");
         let tls = tls.map_err(|e| Error::ours(e.to_string()))?;
         Ok(Self { address: address.to_owned(), tls })
     }
@@ -70,7 +71,7 @@ impl JoinClient {
                     .hint("is the address right, and does the server run?")
             }
         };
-        let answer = trust::post(self.tls.clone(), address, path, body, LIMITS).await;
+        let answer = pki::post(self.tls.clone(), address, path, body, LIMITS).await;
         let answer = answer.map_err(unreachable)?;
         if let Some(leader) = answer.headers.get(LEADER_HEADER).and_then(|v| v.to_str().ok()) {
             return Ok(Answer::Elsewhere(leader.to_owned()));

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use super::{Error, dev::Endpoints, machine, output};
 use crate::{
+    pki::{CertifiedKey, KeyFiles, Leaf},
     server::PKI,
-    trust::{CertifiedKey, KeyFiles, Leaf},
 };
 
 /// The administrator's kubeconfig in a cluster's folder.

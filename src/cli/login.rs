@@ -18,10 +18,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::{process::Command, sync::Mutex};
 
 use super::{Error, machine};
-use crate::{
-    model::Timestamp,
-    trust::{self, CertifiedKey},
-};
+use crate::{model::Timestamp, pki, pki::CertifiedKey};
 
 /// What a server gets from the user: a certificate within TLS, or a token.
 #[derive(Clone)]
@@ -232,7 +229,7 @@ impl Program {
         if issued.is_none() && status.token.is_none() {
             return Err("status has neither a token nor a certificate with its key".to_owned());
         }
-        let tls = trust::client_of(&self.ca, issued.as_ref(), b"http/1.1");
+        let tls = pki::client_of(&self.ca, issued.as_ref(), b"http/1.1");
         let credential = Credential::new(tls.map_err(|e| e.to_string())?, status.token.as_deref())?;
         Ok((credential, status.expiration_timestamp.as_deref().map(time_of).transpose()?))
     }

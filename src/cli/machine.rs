@@ -15,10 +15,9 @@ use super::Error;
 use crate::{
     agent,
     model::{NodeName, Timestamp},
-    node::MachineFacts,
-    node::NodeFacts,
+    node::{MachineFacts, NodeFacts},
+    pki::write_private,
     plan::cluster::server_node::ServerMachine,
-    trust::write_private,
 };
 
 /// The wall clock.

@@ -6,8 +6,9 @@ use std::{path::Path, time::Duration};
 use super::{Error, joining::JoinClient, machine};
 use crate::{
     agent::Agent,
+    pki,
+    pki::{CertifiedKey, KeyFiles, Request, Validity},
     server::{JoinAnswer, PKI, RenewRequest},
-    trust::{self, CertifiedKey, KeyFiles, Request, Validity},
 };
 
 /// Longest time between two checks of the certificate, in seconds.
@@ -52,22 +53,22 @@ fn late(keys: &KeyFiles, error: &Error) -> Duration {
 
 /// Accepts the CAs of `roots` from now on, and no others.
 fn accept(keys: &KeyFiles, roots: &str, agent: &Agent) -> Result<(), Error> {
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     if roots.is_empty() || keys.ca_certificate().map_err(ours)? == roots {
         return Ok(());
     }
     keys.write_ca_certificate(roots).map_err(ours)?;
     agent.reload_keys().map_err(ours)?;
-    tracing::info!(event = "CAs accepted", hashes = trust::root_hashes(roots).join(" "));
+    tracing::info!(event = "CAs accepted", hashes = pki::root_hashes(roots).join(" "));
     Ok(())
 }
 
 /// The time until the certificate is due: none when another CA than the first of `roots` signed it.
 fn due_in(keys: &KeyFiles, roots: &str) -> Result<Duration, Error> {
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     let certificate = keys.issued("node").map_err(ours)?.certificate;
-    let signer = trust::split_roots(roots).into_iter().next();
-    let is_current = signer.map(|signer| trust::has_signed(&signer, &certificate)).transpose();
+    let signer = pki::split_roots(roots).into_iter().next();
+    let is_current = signer.map(|signer| pki::has_signed(&signer, &certificate)).transpose();
     if !is_current.map_err(ours)?.unwrap_or(true) {
         return Ok(Duration::ZERO);
     }
@@ -75,9 +76,9 @@ fn due_in(keys: &KeyFiles, roots: &str) -> Result<Duration, Error> {
 }
 
 async fn renew(keys: &KeyFiles, agent: &Agent) -> Result<(), Error> {
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     let (ca, old) = (keys.ca_certificate().map_err(ours)?, keys.issued("node").map_err(ours)?);
-    let tls = trust::client(&ca, &old, b"http/1.1").map_err(ours)?;
+    let tls = pki::client(&ca, &old, b"http/1.1").map_err(ours)?;
     let request = Request::new().map_err(ours)?;
     let body = RenewRequest { csr: request.csr.clone(), names: Vec::new() };
     let mut last = Error::yours("agent.yaml names no server");

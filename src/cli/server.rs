@@ -22,11 +22,12 @@ use super::{
 };
 use crate::{
     config::{ServerConfig, read_yaml},
+    pki,
+    pki::{Ca, CertifiedKey, KeyFiles, Request, TokenKey, private_dir},
     server::{
         JoinAnswer, JoinRequest, JoinRole, MemberRequest, PKI, Server, Setup, check_settings,
         join_settings,
     },
-    trust::{self, Ca, CertifiedKey, KeyFiles, Request, TokenKey, private_dir},
 };
 
 /// The server's configuration file in its folder.
@@ -235,10 +236,10 @@ async fn become_member(
     joining: &Joining,
 ) -> Result<(), Error> {
     let keys = KeyFiles::new(dir.join(PKI));
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     let ca = keys.ca_certificate().map_err(ours)?;
     let issued = keys.issued("server").map_err(ours)?;
-    let tls = trust::client(&ca, &issued, b"http/1.1").map_err(ours)?;
+    let tls = pki::client(&ca, &issued, b"http/1.1").map_err(ours)?;
     let client = JoinClient { address: joining.server.clone(), tls };
     let request = MemberRequest {
         id: server.store().id(),
@@ -265,7 +266,7 @@ async fn join(
     }
     // Before the token is used up.
     check_settings(&config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
-    let ours = |e: trust::Error| Error::ours(e.to_string());
+    let ours = |e: pki::Error| Error::ours(e.to_string());
     let request = Request::new().map_err(ours)?;
     let names = certificate_names(&config)?;
     let body = JoinRequest {

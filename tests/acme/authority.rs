@@ -18,7 +18,7 @@ use axum::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mainstay::{
     model::Timestamp,
-    trust::{Ca, Terms, Usage},
+    pki::{Ca, Terms, Usage},
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

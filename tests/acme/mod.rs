@@ -15,10 +15,10 @@ use mainstay::{
     kinds,
     model::{Key, NodeName, Object, Timestamp},
     node::ingress::Routes,
+    pki::{Ca, KeyFiles},
     plan::cluster::assign::objects_for,
     server::{Server, Setup, server_leaf},
     state::{Command, Expect, Op, Part},
-    trust::{Ca, KeyFiles},
 };
 use rustls::{
     ClientConfig, RootCertStore,

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use hyper::{Request, body::Bytes};
-use mainstay::trust::{self, AskLimits, KeyFiles};
+use mainstay::{
+    pki,
+    pki::{AskLimits, KeyFiles},
+};
 use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
@@ -31,7 +34,7 @@ impl<'a> Client<'a> {
         world.enter(None);
         let keys = KeyFiles::new(world.server_dir(1).join("pki"));
         let (ca, admin) = (keys.ca_certificate().unwrap(), keys.issued("admin").unwrap());
-        let tls = trust::client(&ca, &admin, b"http/1.1").unwrap();
+        let tls = pki::client(&ca, &admin, b"http/1.1").unwrap();
         Self { world, tls, runtime: Builder::new_current_thread().enable_all().build().unwrap() }
     }
 
@@ -46,7 +49,7 @@ impl<'a> Client<'a> {
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         let request = request.header("content-type", "application/json").body(body).unwrap();
         let (tls, address) = (Some(self.tls.clone()), self.world.api(server));
-        let answer = self.runtime.block_on(trust::ask(tls, &address, request, LIMITS)).ok()?;
+        let answer = self.runtime.block_on(pki::ask(tls, &address, request, LIMITS)).ok()?;
         let (status, body) = (answer.status.as_u16(), answer.body().ok()?);
         let values = serde_json::Deserializer::from_slice(&body).into_iter();
         Some((status, values.collect::<Result<_, _>>().ok()?))

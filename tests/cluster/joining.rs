@@ -8,7 +8,7 @@ use std::{
 
 use mainstay::{
     model::Timestamp,
-    trust::{KeyFiles, Validity},
+    pki::{KeyFiles, Validity},
 };
 
 use super::world::{CALM, NAMESPACE, World, deployment, throughout, until};
@@ -213,7 +213,7 @@ fn certificates_are_renewed_before_they_end() {
     let ca = server.ca().unwrap();
     let then = now().plus_seconds(-80 * 86_400);
     for (keys, name) in [(&server, "server"), (&node, "node")] {
-        let leaf = mainstay::trust::Leaf::of(&keys.issued(name).unwrap().certificate).unwrap();
+        let leaf = mainstay::pki::Leaf::of(&keys.issued(name).unwrap().certificate).unwrap();
         let old = ca.issue(&leaf, then).unwrap();
         keys.write_issued(name, &old).unwrap();
     }

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay::trust::root_hashes;
+use mainstay::pki::root_hashes;
 use serde_json::{Value, json};
 
 use super::world::{CALM, NAMESPACE, World, deployment, until};

@@ -10,7 +10,8 @@ use std::{
 
 use mainstay::{
     model::Timestamp,
-    trust::{self, Ca, Leaf, TokenKey},
+    pki,
+    pki::{Ca, Leaf, TokenKey},
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -40,7 +41,7 @@ impl Provider {
         let names = vec!["127.0.0.1".to_owned()];
         let leaf = Leaf { common_name: "provider".into(), names, days: 1, ..Leaf::default() };
         let issued = ca.issue(&leaf, now()).unwrap();
-        let tls = TlsAcceptor::from(trust::server(ca.certificate(), &issued, &[]).unwrap());
+        let tls = TlsAcceptor::from(pki::server(ca.certificate(), &issued, &[]).unwrap());
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.unwrap();

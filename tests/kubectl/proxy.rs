@@ -5,12 +5,15 @@ use std::sync::{Arc, Mutex};
 use axum::body::Body;
 use hyper::{Request, Response, body::Incoming, header, service::service_fn};
 use hyper_util::rt::TokioIo;
-use mainstay::trust;
+use mainstay::pki;
 use tokio::{
     net::{TcpListener, TcpStream},
     runtime::Runtime,
 };
-use tokio_rustls::{TlsConnector, rustls::ClientConfig, rustls::pki_types::ServerName};
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{ClientConfig, pki_types::ServerName},
+};
 
 use super::world::Server;
 
@@ -43,7 +46,7 @@ impl Proxy {
     pub(crate) fn before(server: &Server) -> Self {
         let keys = server.keys();
         let (ca, issued) = (keys.ca_certificate().unwrap(), keys.issued("admin").unwrap());
-        let tls = trust::client(&ca, &issued, b"http/1.1").unwrap();
+        let tls = pki::client(&ca, &issued, b"http/1.1").unwrap();
         let behind = Behind { address: server.address().to_owned(), tls };
         let seen = Arc::new(Mutex::new(Vec::new()));
         let runtime = Runtime::new().unwrap();

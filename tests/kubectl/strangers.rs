@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay::trust;
+use mainstay::pki;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -28,7 +28,7 @@ const HUGE: usize = 1 << 20;
 /// A connection without a certificate.
 async fn stranger(server: &Server) -> TlsStream<TcpStream> {
     let hash = server.keys().ca().unwrap().hash().unwrap();
-    let tls = trust::client_pinned(&hash, b"http/1.1").unwrap();
+    let tls = pki::client_pinned(&hash, b"http/1.1").unwrap();
     let stream = TcpStream::connect(server.address()).await.unwrap();
     let name = ServerName::try_from("127.0.0.1").unwrap();
     TlsConnector::from(tls).connect(name, stream).await.unwrap()

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay::trust::KeyFiles;
+use mainstay::pki::KeyFiles;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use flate2::read::GzDecoder;
-use mainstay::{agent::image, trust::KeyFiles};
+use mainstay::{agent::image, pki::KeyFiles};
 use serde_json::Value;
 
 use super::{

@@ -23,8 +23,9 @@ use kube::{
 };
 use mainstay::{
     model::Timestamp,
-    raft::{self, Machine, Node, TcpDial},
-    trust::KeyFiles,
+    pki::KeyFiles,
+    raft,
+    raft::{Machine, Node, TcpDial},
 };
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -116,7 +117,7 @@ pub(crate) fn issue(authority: &KeyFiles, keys: &KeyFiles, name: &str, days: i64
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let then = Timestamp(i64::try_from(since).unwrap()).plus_seconds(-days * 86_400);
     let old = keys.issued(name).unwrap().certificate;
-    let leaf = mainstay::trust::Leaf::of(&old).unwrap();
+    let leaf = mainstay::pki::Leaf::of(&old).unwrap();
     keys.write_issued(name, &authority.ca().unwrap().issue(&leaf, then).unwrap()).unwrap();
 }
 

@@ -11,8 +11,8 @@ use std::{
 use k8s_openapi::api::core::v1::Secret;
 use model::{Object, Revision, session::Welcome};
 use node::DesiredState;
+use pki::write_private;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use trust::write_private;
 
 /// The files of [`DesiredState`].
 #[derive(Clone, Debug)]

@@ -25,10 +25,10 @@ use node::{
     DesiredState,
     fencing::{Fence, LEASE, Poll, Witness},
 };
+use pki::{AskLimits, Identity};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use tokio::{net::TcpStream, sync::watch, time::timeout};
-use trust::{AskLimits, Identity};
 
 use self::files::FenceFiles;
 use super::{Options, clock, docker::Machine, driver::PodsHandle};
@@ -74,7 +74,7 @@ enum WitnessError {
     #[error(transparent)]
     Request(#[from] hyper::http::Error),
     #[error(transparent)]
-    Ask(#[from] trust::AskError),
+    Ask(#[from] pki::AskError),
     #[error("it answers {0}")]
     Status(StatusCode),
     #[error(transparent)]
@@ -208,7 +208,7 @@ async fn ask(
     let connecting = timeout(LIMITS.connect, TcpStream::connect(witness.address));
     let stream = connecting.await.map_err(io::Error::from)??;
     let request = Request::get(format!("{PATH}?roster={}", serial.0)).header(HOST, name);
-    let answer = trust::ask_over(tls, name, stream, request.body(Bytes::new())?, LIMITS).await?;
+    let answer = pki::ask_over(tls, name, stream, request.body(Bytes::new())?, LIMITS).await?;
     if !answer.status.is_success() {
         return Err(WitnessError::Status(answer.status));
     }

@@ -93,13 +93,13 @@ use node::{
     shutdown::{self, PriorityGroup},
     static_pod,
 };
+use pki::{ALPN_AGENT, ALPN_HTTP, KeyFiles};
 use tokio::{
     net::TcpListener,
     sync::{Notify, mpsc, watch},
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
-use trust::{ALPN_AGENT, ALPN_HTTP, KeyFiles};
 
 use self::{
     cache::Cache,
@@ -217,7 +217,7 @@ impl Options {
 pub enum StartError {
     /// Keys or certificates cannot be used.
     #[error(transparent)]
-    Trust(#[from] trust::Error),
+    Trust(#[from] pki::Error),
     /// The proxy for Ingresses could not start.
     #[error(transparent)]
     Ingress(#[from] ingress::StartError),
@@ -299,7 +299,7 @@ impl Agent {
         stop: CancellationToken,
     ) -> Result<Self, StartError> {
         for folder in [&options.dir, &options.memory] {
-            trust::private_dir(folder).map_err(|cause| StartError::Folder {
+            pki::private_dir(folder).map_err(|cause| StartError::Folder {
                 path: folder.display().to_string(),
                 cause,
             })?;
@@ -442,7 +442,7 @@ impl Agent {
 
     /// Reads the node's key and certificate again after their renewal. Open connections keep the
     /// old certificate; new connections use the new certificate.
-    pub fn reload_keys(&self) -> Result<(), trust::Error> {
+    pub fn reload_keys(&self) -> Result<(), pki::Error> {
         let Tls { dial, ask, serve } = Tls::of(&self.keys)?;
         self.dial.send_replace(dial);
         self.ask.send_replace(ask);
@@ -511,12 +511,12 @@ struct Tls {
 }
 
 impl Tls {
-    fn of(keys: &KeyFiles) -> Result<Self, trust::Error> {
+    fn of(keys: &KeyFiles) -> Result<Self, pki::Error> {
         let (ca, issued) = (keys.ca_certificate()?, keys.issued("node")?);
         Ok(Self {
-            dial: trust::client(&ca, &issued, ALPN_AGENT)?,
-            ask: trust::client(&ca, &issued, ALPN_HTTP[1])?,
-            serve: trust::server(&ca, &issued, &[ALPN_HTTP[1]])?,
+            dial: pki::client(&ca, &issued, ALPN_AGENT)?,
+            ask: pki::client(&ca, &issued, ALPN_HTTP[1])?,
+            serve: pki::server(&ca, &issued, &[ALPN_HTTP[1]])?,
         })
     }
 }

@@ -19,10 +19,10 @@ use axum::{
 };
 use model::NodeName;
 use node::machine::Error;
+use pki::Identity;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
-use trust::Identity;
 
 use super::servers::Servers;
 

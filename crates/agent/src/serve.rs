@@ -23,6 +23,7 @@ use node::{
     pods::Missing,
     streams::{log::Filter, multiplex::Source},
 };
+use pki::{Identity, identity};
 use rustls::ServerConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -33,7 +34,6 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
-use trust::{Identity, identity};
 
 use super::{
     driver::PodsHandle,

@@ -10,10 +10,10 @@ use node::{
     credentials::{Credential, CredentialNeed},
     machine::Error,
 };
+use pki::AskLimits;
 use rustls::ClientConfig;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use trust::AskLimits;
 
 use super::pod_certificate::CertificateRequests;
 
@@ -115,7 +115,7 @@ impl Servers {
             let request = Request::builder().method(method.clone()).uri(path);
             let request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
             let request = request.map_err(|e| Error::Refused(format!("{path:?}: {e}")))?;
-            let answer = trust::ask(Some(tls), address, request, LIMITS).await;
+            let answer = pki::ask(Some(tls), address, request, LIMITS).await;
             let answer = answer.and_then(|answer| Ok((answer.status, answer.body()?)));
             let value = |reply: &[u8]| serde_json::from_slice::<Value>(reply).unwrap_or_default();
             match answer {

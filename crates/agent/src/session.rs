@@ -4,13 +4,13 @@
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use model::session::{Hello, ToAgent, ToServer};
+use pki::{read_frame, write_frame};
 use rustls::ClientConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf},
     sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},
 };
-use trust::{read_frame, write_frame};
 
 use super::clock;
 
@@ -115,7 +115,7 @@ async fn session(
     (news, reports): (&mpsc::Sender<News>, &mut mpsc::Receiver<ToServer>),
     open: &mut bool,
 ) -> Result<Option<String>, SessionEnd> {
-    let stream = timeout(DIAL_MAX, trust::dial(config, address))
+    let stream = timeout(DIAL_MAX, pki::dial(config, address))
         .await
         .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
         .map_err(io::Error::other)?;

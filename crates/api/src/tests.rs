@@ -20,13 +20,13 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::admissionregistration::v1::WebhookClientConfig;
 use kinds::Strictness;
 use model::{CommitId, CommitName, Key, NodeName, Object, Problem, RequestId, Timestamp};
+use pki::TokenKey;
 use report::{LogFacts, NodeVerdict, PlanReport, Sample, Spread};
 use serde_json::{Value, json};
 use state::{Adopt, Command, DesiredObject, MAIN_SOURCE, Op, Origin, Outcome, State, View};
 use testutil::{BAD, Cluster, FIRST, SECOND, START, unscheduled_status};
 use tokio::sync::watch;
 use tower::{Service, ServiceExt};
-use trust::TokenKey;
 
 use super::{
     Audit, Backend, Check, CommitFailure, Failure, Peer, WriteRequest, Writes, encode,

@@ -11,7 +11,7 @@ use git2::{
     ErrorCode, FetchOptions, PushOptions, RemoteCallbacks, RemoteRedirect, Repository,
 };
 use model::text;
-use trust::TrustAnchors;
+use pki::TrustAnchors;
 
 use super::{
     copy,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use model::CommitId;
-use trust::{ProxySettings, TrustAnchors};
+use pki::{ProxySettings, TrustAnchors};
 
 use super::error::{Error, Result};
 

@@ -7,8 +7,8 @@ use std::{
     time::Instant,
 };
 
+use pki::Proxy;
 use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
-use trust::Proxy;
 
 /// Bytes of TLS records that are read at once: the size of the largest record.
 const RECORD_BYTES: usize = 16 << 10;

@@ -94,15 +94,15 @@ pub(super) struct Certificates {
 }
 
 impl Certificates {
-    pub(super) fn new(table: watch::Receiver<Arc<Table>>) -> Result<Self, trust::Error> {
+    pub(super) fn new(table: watch::Receiver<Arc<Table>>) -> Result<Self, pki::Error> {
         let now = model::Timestamp(k8s_openapi::jiff::Timestamp::now().as_millisecond());
-        let leaf = trust::Leaf {
+        let leaf = pki::Leaf {
             common_name: "mainstay default certificate".to_owned(),
             names: vec!["ingress.invalid".to_owned()],
             days: DEFAULT_DAYS,
-            ..trust::Leaf::default()
+            ..pki::Leaf::default()
         };
-        let issued = trust::Ca::generate("ingress", now)?.issue(&leaf, now)?;
+        let issued = pki::Ca::generate("ingress", now)?.issue(&leaf, now)?;
         let default = read(issued.certificate.as_bytes(), issued.key.as_bytes())?;
         Ok(Self { dedicated: None, table, default })
     }

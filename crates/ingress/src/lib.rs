@@ -135,7 +135,7 @@ impl Report {
 pub enum StartError {
     /// The proxy's own certificate could not be made.
     #[error(transparent)]
-    Trust(#[from] trust::Error),
+    Trust(#[from] pki::Error),
     /// The system gave no more threads.
     #[error("start the threads of the Ingress proxy")]
     Threads(#[from] io::Error),
@@ -258,7 +258,7 @@ impl Ingress {
         let (table, newest) = watch::channel(Arc::default());
         let (tell, report) = watch::channel(Report::default());
         let tasks = TaskTracker::new();
-        let tls = Tls::new(Certificates::new(newest)?).map_err(trust::Error::from)?;
+        let tls = Tls::new(Certificates::new(newest)?).map_err(pki::Error::from)?;
         let counts = Arc::<Counts>::default();
         let forwarder = Arc::new(Forwarder::new(counts.clone(), options));
         let workers = Workers::start()?;

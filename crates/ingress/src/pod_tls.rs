@@ -4,5 +4,5 @@ use tokio_rustls::TlsConnector;
 
 /// Connects to a pod with TLS, whatever certificate it shows: for requests, probes and proxies.
 pub fn pod_connector() -> Result<TlsConnector, String> {
-    trust::client_unverified().map(TlsConnector::from).map_err(|e| e.to_string())
+    pki::client_unverified().map(TlsConnector::from).map_err(|e| e.to_string())
 }

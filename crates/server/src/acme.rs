@@ -21,11 +21,11 @@ use instant_acme::{
     RetryPolicy,
 };
 use model::{Revision, Timestamp};
+use pki::{ExternalClient, TrustAnchors};
 use plan::acme::{self, CertificateOrder};
 use state::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use trust::{ExternalClient, TrustAnchors};
 
 use super::{Error, Store, acme_timing, clock, dispatch::Dispatch, receivers::is_this_machine};
 
@@ -185,7 +185,7 @@ impl Acme {
             Err(error) => return tracing::warn!(event = "no renewal information", %error),
         };
         for (order, chain) in issued {
-            let Some(id) = trust::renewal_id(&chain) else { continue };
+            let Some(id) = pki::renewal_id(&chain) else { continue };
             match acme_timing::renewal_time(client, &endpoint, &id).await {
                 Ok(at) => {
                     write(store, acme::advance_renewal(&store.view(), &order, at)).await;
@@ -193,7 +193,7 @@ impl Acme {
                 Err(error) => {
                     tracing::warn!(event = "no renewal information", secret = %order.secret, %error);
                     // Orders wait meanwhile, so a silent server is not asked for each certificate.
-                    if error.is::<trust::AskError>() {
+                    if error.is::<pki::AskError>() {
                         return;
                     }
                 }

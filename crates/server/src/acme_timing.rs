@@ -7,8 +7,8 @@ use axum::body::Bytes;
 use hyper::{Request, header};
 use k8s_openapi::jiff;
 use model::Timestamp;
+use pki::{AskLimits, ExternalClient};
 use serde_json::Value;
-use trust::{AskLimits, ExternalClient};
 
 /// The limits of one request; the documents have a few hundred bytes.
 const LIMITS: AskLimits = AskLimits {

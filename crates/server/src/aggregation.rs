@@ -228,7 +228,7 @@ async fn publish_trust(client: ExtensionClient) {
             let is_leader = roles.borrow_and_update().is_leader;
             let mut is_written = true;
             if let Some(front_proxy_cas) = front_proxy_cas.as_ref().ok().filter(|_| is_leader) {
-                let (user_cas, front_proxy_user) = (&current.roots, trust::FRONT_PROXY_USER);
+                let (user_cas, front_proxy_user) = (&current.roots, pki::FRONT_PROXY_USER);
                 let trust = ClientTrust { user_cas, front_proxy_cas, front_proxy_user };
                 let commands = extension_auth::commands(&store.view(), trust);
                 is_written = propose(&store, commands).await;

@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use api::{CommitFailure, Draft, RollbackRequest, WriteRequest, talk::RollbackReport};
 use axum::http::StatusCode;
 use model::CommitId;
+use pki::{AskError, AskLimits};
 use raft::{Member, ProposeError};
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::Outcome;
-use trust::{AskError, AskLimits};
 
 /// The path for proposals to the log.
 pub(super) const PATH: &str = "/mainstay/v1/propose";
@@ -105,7 +105,7 @@ pub(super) async fn ask(
     let bytes = entry.len();
     let limits = limits(Duration::from_secs(ANSWER_SECONDS_MAX));
     let elsewhere = || ProposeError::NotLeader { leader: Some(leader.clone()) };
-    let answer = trust::post(tls, &leader.address, PATH, entry, limits).await;
+    let answer = pki::post(tls, &leader.address, PATH, entry, limits).await;
     let answer = answer.map_err(|error| match error {
         AskError::Malformed(_) | AskError::Unreachable(_) => elsewhere(),
         AskError::Unanswered(_) => ProposeError::Uncertain,
@@ -130,7 +130,7 @@ pub(super) async fn exchange<T: DeserializeOwned>(
     body: Vec<u8>,
     within: Duration,
 ) -> anyhow::Result<T> {
-    let answer = trust::post(tls, address, path, body, limits(within)).await?;
+    let answer = pki::post(tls, address, path, body, limits(within)).await?;
     let status = answer.status;
     match (status, answer.body()?) {
         (StatusCode::OK, body) => Ok(serde_json::from_slice(&body)?),

@@ -13,12 +13,12 @@ use futures_util::{StreamExt, stream};
 use hyper::{Method, Request, Uri, header};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use model::{GroupKind, Quantity};
+use pki::AskLimits;
 use plan::autoscaler::{self, Figures, Memories, Series};
 use serde::Deserialize;
 use serde_json::Value;
 use state::{Outcome, View};
 use tokio_util::sync::CancellationToken;
-use trust::AskLimits;
 
 use super::{Error, Store, backend::Backend, clock};
 
@@ -60,7 +60,7 @@ impl Prometheus {
             .header(header::HOST, &self.address)
             .body(Bytes::new())
             .map_err(|e| e.to_string())?;
-        let answer = trust::ask(None, &self.address, request, LIMITS).await;
+        let answer = pki::ask(None, &self.address, request, LIMITS).await;
         let answer = answer.map_err(|e| format!("Prometheus at {}: {e}", self.address))?;
         let status = answer.status;
         let body = answer.body().map_err(|e| format!("Prometheus at {}: {e}", self.address))?;

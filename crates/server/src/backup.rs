@@ -14,11 +14,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use model::Timestamp;
+use pki::hex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use state::View;
-use trust::hex;
 
 use super::{
     clock,

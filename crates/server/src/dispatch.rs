@@ -18,6 +18,7 @@ use model::{
     NodeName,
     session::{Hello, ToAgent, ToServer, Welcome},
 };
+use pki::{Identity, read_frame, write_frame};
 use plan::{
     cluster::namesake::{self, Namesakes},
     survivors::awaited,
@@ -31,7 +32,6 @@ use tokio::{
     sync::{mpsc, watch},
 };
 use tokio_util::sync::CancellationToken;
-use trust::{Identity, read_frame, write_frame};
 
 use super::{Store, clock, driver::SharedAgents, keys::Keys, sealed::Opener};
 

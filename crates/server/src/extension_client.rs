@@ -10,9 +10,9 @@ use axum::{
 };
 use hyper_util::rt::TokioIo;
 use kinds::ExtensionServer;
+use pki::{FrontProxyCa, TrustAnchors};
 use rustls::ClientConfig;
 use tokio::{sync::watch, time::timeout};
-use trust::{FrontProxyCa, TrustAnchors};
 
 use super::{Store, ask_node::ask_node, keys::Keys};
 
@@ -54,7 +54,7 @@ impl ExtensionClient {
             let connection = connect_to_service(&view, to, ask).await;
             connection.map_err(|failure| Failure::unavailable(failure.message))?
         };
-        let answer = trust::send_over(tls, &host, TokioIo::new(connection), request).await;
+        let answer = pki::send_over(tls, &host, TokioIo::new(connection), request).await;
         Ok(answer.map_err(|error| unreachable(&error))?.map(Body::new))
     }
 
@@ -79,7 +79,7 @@ impl ExtensionClient {
 
     fn tls(&self, server: &ExtensionServer) -> anyhow::Result<Arc<ClientConfig>> {
         let verifying = if server.is_unverified {
-            trust::client_unverified()?
+            pki::client_unverified()?
         } else if server.ca_bundle.is_empty() {
             TrustAnchors::System.client()?
         } else {

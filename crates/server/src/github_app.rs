@@ -14,8 +14,8 @@ use config::{GithubAppConfig, SourceConfig};
 use git::{Auth, PasswordSource};
 use hyper::{Request, Uri, header};
 use model::Timestamp;
+use pki::{AskLimits, ExternalClient, RsaTokenKey, TrustAnchors};
 use serde_json::{Value, json};
-use trust::{AskLimits, ExternalClient, RsaTokenKey, TrustAnchors};
 
 use super::{Error, clock};
 

@@ -13,13 +13,13 @@ use std::{
 use api::User;
 use config::{AuthenticationConfig, DistributedClaim, JwtAuthenticator, JwtRules, JwtUser};
 use hyper::{Request, StatusCode, Uri, body::Bytes, header};
+use pki::{
+    ALGORITHMS, AskLimits, ExternalClient, IssuerKeys, SignatureError, SignedToken, TrustAnchors,
+};
 use report::Sample;
 use rustls::ClientConfig;
 use serde::Deserialize;
 use serde_json::Value;
-use trust::{
-    ALGORITHMS, AskLimits, ExternalClient, IssuerKeys, SignatureError, SignedToken, TrustAnchors,
-};
 
 use super::{
     Error, clock,

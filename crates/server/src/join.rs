@@ -16,6 +16,7 @@ use axum::{
 };
 use config::{ClusterSettings, SourceConfig};
 use model::NodeName;
+use pki::Leaf;
 use plan::cluster::{
     namesake,
     token::{Role, Token, create, create_for_server, redeem},
@@ -26,7 +27,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use state::{ClusterConfig, Outcome};
 use tokio::sync::watch;
-use trust::Leaf;
 
 use super::{
     SERVERS_GROUP, Store, backup, clock,
@@ -496,7 +496,7 @@ pub fn server_leaf(names: &[String], cluster: Option<&ClusterConfig>) -> Leaf {
     }
 }
 
-fn malformed(error: &trust::Error) -> JoinRefusal {
+fn malformed(error: &pki::Error) -> JoinRefusal {
     JoinRefusal::new(StatusCode::BAD_REQUEST, "BadRequest", format!("the signing request: {error}"))
 }
 

@@ -10,11 +10,11 @@ use k8s_openapi::{
     ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{Key, Object, Revision, Timestamp};
+use pki::{Ca, KeyFiles, TokenKey, TokenVerifier};
 use plan::cluster::rotation::{Rotation, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{Command, Expect, Op, Part, View};
-use trust::{Ca, KeyFiles, TokenKey, TokenVerifier};
 
 /// Namespace and name of the Secret.
 const RECORD: (&str, &str) = ("kube-system", "mainstay-keys");
@@ -43,7 +43,7 @@ impl From<&Ca> for PemCa {
 }
 
 impl PemCa {
-    fn read(&self) -> Result<Ca, trust::Error> {
+    fn read(&self) -> Result<Ca, pki::Error> {
         Ca::from_pem(&self.certificate, &self.key)
     }
 }
@@ -78,7 +78,7 @@ impl KeyRecord {
         id: &str,
         keep_seconds: i64,
         now: Timestamp,
-    ) -> Result<Self, trust::Error> {
+    ) -> Result<Self, pki::Error> {
         let last = keys.record.as_ref();
         Ok(Self {
             rotation: Rotation::begin(keys.number(), keep_seconds, now),
@@ -163,7 +163,7 @@ pub(super) struct Keys {
 
 impl Keys {
     /// The keys in a server's folder.
-    pub(super) fn of_folder(files: &KeyFiles) -> Result<Self, trust::Error> {
+    pub(super) fn of_folder(files: &KeyFiles) -> Result<Self, pki::Error> {
         let ca = files.ca()?;
         Ok(Self {
             server_ca: ca.clone(),
@@ -186,7 +186,7 @@ impl Keys {
     }
 
     /// The keys that a record asks for.
-    pub(super) fn with(&self, record: KeyRecord) -> Result<Self, trust::Error> {
+    pub(super) fn with(&self, record: KeyRecord) -> Result<Self, pki::Error> {
         let step = record.rotation.step;
         let new = record.new.read()?;
         let old = record.old.as_ref().map(PemCa::read).transpose()?;
@@ -221,15 +221,15 @@ impl Keys {
 
     /// The certificates of the front-proxy CAs with which this server, or one that is a step ahead
     /// or behind, may sign.
-    pub(super) fn front_proxy_roots(&self) -> Result<String, trust::Error> {
+    pub(super) fn front_proxy_roots(&self) -> Result<String, pki::Error> {
         let next = self.record.as_ref().map(|record| record.new.read()).transpose()?;
         let next = next.filter(|next| next.key() != self.server_ca.key());
         let cas = std::iter::once(&self.server_ca).chain(&next);
-        cas.map(|ca| trust::FrontProxyCa::of(ca)?.certificate()).collect()
+        cas.map(|ca| pki::FrontProxyCa::of(ca)?.certificate()).collect()
     }
 
     /// Writes the keys into a server's folder.
-    pub(super) fn save(&self, files: &KeyFiles) -> Result<(), trust::Error> {
+    pub(super) fn save(&self, files: &KeyFiles) -> Result<(), pki::Error> {
         files.replace_ca(&self.ca, &self.roots)?;
         if files.token_key()?.pem() != self.token_key.pem() {
             files.write_token_key(&self.token_key)?;
@@ -254,7 +254,7 @@ impl Keys {
 
 /// The certificate, and the others of `roots`.
 fn with_first(first: &str, roots: &str) -> String {
-    let others = trust::split_roots(roots).into_iter().filter(|root| root != first);
+    let others = pki::split_roots(roots).into_iter().filter(|root| root != first);
     std::iter::once(first.to_owned()).chain(others).collect()
 }
 
@@ -326,12 +326,12 @@ mod tests {
             store(&mut state, &record);
             ahead.take(&state);
             for (one, other) in [(&ahead, &behind), (&behind, &ahead)] {
-                let accepted = trust::root_hashes(&other.keys.roots);
+                let accepted = pki::root_hashes(&other.keys.roots);
                 for ca in [&one.keys.ca, &one.keys.server_ca] {
                     // The last step begins when nobody shows certificates of the old CA.
                     assert!(accepted.contains(&ca.hash().unwrap()), "{:?}", record.rotation.step);
                 }
-                let front_proxy = trust::FrontProxyCa::of(&one.keys.ca).unwrap().certificate();
+                let front_proxy = pki::FrontProxyCa::of(&one.keys.ca).unwrap().certificate();
                 let published = other.keys.front_proxy_roots().unwrap();
                 assert!(published.contains(&front_proxy.unwrap()), "{:?}", record.rotation.step);
                 let token = one.keys.token_key.sign(b"{}").unwrap();
@@ -347,7 +347,7 @@ mod tests {
         assert_eq!(record.rotation.step, Step::Done);
         assert_ne!(behind.keys.ca.hash().unwrap(), old.hash().unwrap());
         assert_eq!(behind.files.ca_certificate().unwrap(), behind.keys.ca.certificate());
-        assert_eq!(trust::root_hashes(&behind.keys.front_proxy_roots().unwrap()).len(), 1);
+        assert_eq!(pki::root_hashes(&behind.keys.front_proxy_roots().unwrap()).len(), 1);
         assert_eq!(behind.keys.public_token_keys(later).len(), 2);
         let year = later.plus_seconds(TOKEN_SECONDS);
         assert_eq!(behind.keys.public_token_keys(year).len(), 1);

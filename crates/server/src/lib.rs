@@ -95,6 +95,7 @@ use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
 use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
 use model::{CommitId, text};
 use password_file::PasswordFile;
+use pki::{KeyFiles, TrustAnchors};
 use plan::cluster::server_node::ServerMachine;
 use presence::NodePages;
 use raft::{Node, TlsDial};
@@ -103,7 +104,6 @@ use state::{Command, MAIN_SOURCE};
 use supervisor::CriticalTasks;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
-use trust::{KeyFiles, TrustAnchors};
 
 pub use backup::{Backup, BackupError, PATH as BACKUP_PATH};
 pub use begin::{FirstCommit, begin, own_branch};
@@ -136,7 +136,7 @@ const HAND_OVER_SECONDS_MAX: u64 = 2;
 pub enum Error {
     /// An error of keys or certificates.
     #[error(transparent)]
-    Trust(#[from] trust::Error),
+    Trust(#[from] pki::Error),
     /// An error of the log.
     #[error(transparent)]
     Raft(#[from] raft::Error),

@@ -25,6 +25,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
+use pki::{ALPN_AGENT, ALPN_RAFT, Identity};
 use policy::deleted_nodes::is_shut_out;
 use rustls::ServerConfig;
 use state::View;
@@ -36,7 +37,6 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
-use trust::{ALPN_AGENT, ALPN_RAFT, Identity};
 
 use super::{
     Store, dispatch::Dispatch, keys::Keys, machine::StateMachine, request_body::RequestBody,
@@ -168,7 +168,7 @@ async fn until_shut_out(mut views: watch::Receiver<View>, peer: Option<Identity>
 fn facts(stream: &TlsStream<TcpStream>) -> (Option<Vec<u8>>, Option<Identity>) {
     let connection = stream.get_ref().1;
     let certificate = connection.peer_certificates().and_then(|chain| chain.first());
-    (connection.alpn_protocol().map(<[u8]>::to_vec), certificate.and_then(trust::identity))
+    (connection.alpn_protocol().map(<[u8]>::to_vec), certificate.and_then(pki::identity))
 }
 
 fn is_node(peer: &Identity) -> bool {
@@ -191,7 +191,7 @@ async fn agent(
     peer: Option<Identity>,
     from: SocketAddr,
 ) {
-    let roots = stream.get_ref().1.peer_certificates().map(trust::shown_roots).unwrap_or_default();
+    let roots = stream.get_ref().1.peer_certificates().map(pki::shown_roots).unwrap_or_default();
     if let Err(error) = services.agents.serve(stream, peer, roots).await {
         tracing::info!(event = "session ended", %from, error = %chain(&error));
     }

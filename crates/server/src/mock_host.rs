@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
+use pki::TrustAnchors;
 use rustls::{ServerConfig, pki_types::PrivateKeyDer};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
 use tokio_rustls::TlsAcceptor;
-use trust::TrustAnchors;
 
 /// A server that runs until the test's runtime ends.
 pub(super) struct MockHost {

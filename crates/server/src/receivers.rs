@@ -20,11 +20,11 @@ use config::NotifyConfig;
 use hyper::{Request, StatusCode, Uri, header};
 use kinds::NoticeKind;
 use lead::{NoticeWork, Notifier};
+use pki::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 use report::NoticeRequest;
 use rustls::ClientConfig;
 use state::{Command, Notice, View};
 use tokio_util::sync::CancellationToken;
-use trust::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 
 use super::{Error as StartError, Store, clock};
 

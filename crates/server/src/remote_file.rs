@@ -8,8 +8,8 @@ use std::{
 use axum::body::Bytes;
 use git::{Bases, FILE_BYTES_MAX};
 use hyper::{Request, StatusCode, Uri, header};
+use pki::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 use rustls::ClientConfig;
-use trust::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 
 use super::remote_bases::Failure;
 

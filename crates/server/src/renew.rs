@@ -4,11 +4,11 @@
 use std::{sync::Arc, time::Duration};
 
 use model::Revision;
+use pki::{ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, KeyFiles, Leaf, Validity};
 use rustls::{ClientConfig, ServerConfig};
 use state::View;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trust::{ALPN_AGENT, ALPN_HTTP, ALPN_RAFT, KeyFiles, Leaf, Validity};
 
 use super::{
     clock,
@@ -41,7 +41,7 @@ pub(super) struct Keyring {
 
 impl Keyring {
     /// Reads the keys and renews the due ones at once.
-    pub(super) fn open(files: KeyFiles, names: Vec<String>) -> Result<Self, trust::Error> {
+    pub(super) fn open(files: KeyFiles, names: Vec<String>) -> Result<Self, pki::Error> {
         let keys = Keys::of_folder(&files)?;
         if let Err(error) = renew_due(&files, &keys, &names) {
             tracing::warn!(event = "certificate not renewed", %error);
@@ -107,7 +107,7 @@ impl Keyring {
 
     /// Takes the keys that State has, when their record changed; `seen` is the revision of the last
     /// one. A record of an earlier step does not count: somebody may have kept it and put it back.
-    fn take(&self, view: &View, seen: &mut Option<Revision>) -> Result<(), trust::Error> {
+    fn take(&self, view: &View, seen: &mut Option<Revision>) -> Result<(), pki::Error> {
         let revision = keys::revision(view);
         if *seen == revision {
             return Ok(());
@@ -142,7 +142,7 @@ impl Keyring {
     }
 
     /// Renews the due keys; returns the time until the next check.
-    fn look(&self) -> Result<Duration, trust::Error> {
+    fn look(&self) -> Result<Duration, pki::Error> {
         let keys = self.keys.borrow().clone();
         if renew_due(&self.files, &keys, &self.names)? {
             self.show(&keys)?;
@@ -156,7 +156,7 @@ impl Keyring {
     }
 
     /// Uses the keys and certificates for new connections.
-    fn show(&self, keys: &Keys) -> Result<(), trust::Error> {
+    fn show(&self, keys: &Keys) -> Result<(), pki::Error> {
         let (listener, servers, agents) = configs(&self.files, keys)?;
         self.listener.send_replace(listener);
         self.servers.send_replace(servers);
@@ -167,19 +167,19 @@ impl Keyring {
 
 type Configs = (Arc<ServerConfig>, Arc<ClientConfig>, Arc<ClientConfig>);
 
-fn configs(files: &KeyFiles, keys: &Keys) -> Result<Configs, trust::Error> {
+fn configs(files: &KeyFiles, keys: &Keys) -> Result<Configs, pki::Error> {
     let (roots, issued) = (&keys.roots, files.issued("server")?);
     let alpn = [ALPN_AGENT, ALPN_RAFT, ALPN_HTTP[0], ALPN_HTTP[1]];
     Ok((
-        trust::server(roots, &issued, &alpn)?,
-        trust::client(roots, &issued, ALPN_RAFT)?,
-        trust::client(roots, &issued, ALPN_HTTP[1])?,
+        pki::server(roots, &issued, &alpn)?,
+        pki::client(roots, &issued, ALPN_RAFT)?,
+        pki::client(roots, &issued, ALPN_HTTP[1])?,
     ))
 }
 
 /// Renews the keys that are due, that a replaced CA has signed, or that lack one of the server's
 /// `names`; returns whether there were any.
-fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, trust::Error> {
+fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, pki::Error> {
     let mut any = false;
     for name in NAMES.into_iter().filter(|name| files.has(name)) {
         let ca = if name == SERVER { &keys.server_ca } else { &keys.ca };
@@ -188,8 +188,7 @@ fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, tr
         let has_new_names = name == SERVER && leaf.add_names(names);
         let is_due = has_new_names || Validity::of(&certificate)?.renew_at() <= clock::now();
         // Without the record, it is not known which CA signs for servers.
-        if !is_due && (keys.record.is_none() || trust::has_signed(ca.certificate(), &certificate)?)
-        {
+        if !is_due && (keys.record.is_none() || pki::has_signed(ca.certificate(), &certificate)?) {
             continue;
         }
         files.replace_issued(name, &ca.issue(&leaf, clock::now())?)?;
@@ -201,7 +200,7 @@ fn renew_due(files: &KeyFiles, keys: &Keys, names: &[String]) -> Result<bool, tr
 
 #[cfg(test)]
 mod tests {
-    use trust::{Ca, CertifiedKey};
+    use pki::{Ca, CertifiedKey};
 
     use super::*;
 

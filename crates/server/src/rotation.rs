@@ -16,13 +16,13 @@ use axum::{
 };
 use futures_util::future::join_all;
 use model::{NodeName, Revision, Timestamp};
+use pki::{AskLimits, Identity, Validity, root_hashes};
 use plan::cluster::rotation::{Machines, NodeProgress, Rotation, ServerProgress, Step, hindrances};
 use report::{KeysReport, ReplacementReport};
 use serde::{Deserialize, Serialize};
 use state::Outcome;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trust::{AskLimits, Identity, Validity, root_hashes};
 
 use super::{
     SERVERS_GROUP, Store,
@@ -235,7 +235,7 @@ impl Rotations {
 
     async fn ask(&self, address: &str) -> Result<ServerKeys, ServerProgress> {
         let limits = AskLimits { connect: ANSWER_MAX, answer: ANSWER_MAX, bytes: ANSWER_BYTES_MAX };
-        let answer = trust::post(self.store.tls(), address, SERVER_PATH, b"{}".to_vec(), limits);
+        let answer = pki::post(self.store.tls(), address, SERVER_PATH, b"{}".to_vec(), limits);
         let answer = answer.await.map_err(|_| ServerProgress::Silent)?;
         if answer.status == StatusCode::NOT_FOUND {
             return Err(ServerProgress::Older);

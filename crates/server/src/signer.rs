@@ -5,11 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use pki::{Ca, Terms, Usage};
 use plan::cluster::signing::{self, Grant, Order};
 use state::{Command, View};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trust::{Ca, Terms, Usage};
 
 use super::{Store, clock, keys::Keys};
 
@@ -68,7 +68,7 @@ fn answer(ca: &Ca, order: &Order<'_>) -> Vec<Command> {
     }
 }
 
-fn sign(ca: &Ca, grant: &Grant) -> Result<String, trust::Error> {
+fn sign(ca: &Ca, grant: &Grant) -> Result<String, pki::Error> {
     let terms = Terms {
         common_name: grant.common_name.clone(),
         organizations: grant.organizations.clone(),

@@ -194,7 +194,7 @@ impl Sources {
         let mut remote =
             Remote::new(spec.url.clone(), reference, auth).map_err(|e| e.to_string())?;
         if let Some(pem) = wanted.secret.as_ref().and_then(|data| data.get(CA_KEY)) {
-            remote.anchors = trust::TrustAnchors::Pem(pem.clone());
+            remote.anchors = pki::TrustAnchors::Pem(pem.clone());
         }
         if remote.local_path().is_some() && !self.local {
             return Err("spec.url: file:// names a folder of the servers, which Git may only do \

@@ -9,9 +9,9 @@ use futures_util::{FutureExt, future::BoxFuture};
 use hyper::{Request, Uri, header};
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::admissionregistration::v1::{ServiceReference, WebhookClientConfig};
+use pki::{Answer, AskLimits, ExternalClient, TrustAnchors, ask_over};
 use serde_json::Value;
 use tokio::time::timeout;
-use trust::{Answer, AskLimits, ExternalClient, TrustAnchors, ask_over};
 
 use super::{Store, ask_node::ask_node};
 

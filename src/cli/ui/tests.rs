@@ -19,8 +19,9 @@ use tokio::{
 use super::*;
 use crate::{
     cli::client::tests::Folder,
+    pki,
+    pki::{Answer, AskLimits},
     report::{ClusterStatus, LogFacts, Member},
-    trust::{self, Answer, AskLimits},
 };
 
 /// Switches protocols, and sends back what comes.
@@ -57,7 +58,7 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)]) -> Answer {
     let limit = Duration::from_secs(30);
     let limits = AskLimits { connect: limit, answer: limit, bytes: 1 << 20 };
     let request = request.body(Bytes::new()).unwrap();
-    trust::ask(None, &format!("127.0.0.1:{port}"), request, limits).await.unwrap()
+    pki::ask(None, &format!("127.0.0.1:{port}"), request, limits).await.unwrap()
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ pub(super) fn open(path: &Path, now: Timestamp) -> Result<Keys, Error> {
     }
     if stored != Some(keys) {
         let text = serde_json::to_vec(&keys).map_err(|e| failed(e.into()))?;
-        trust::write_private(path, &text).map_err(failed)?;
+        pki::write_private(path, &text).map_err(failed)?;
     }
     Ok(keys)
 }

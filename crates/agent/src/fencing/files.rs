@@ -8,8 +8,8 @@ use std::{
 
 use model::{Clocks, Revision, Timestamp, fencing::Roster};
 use node::fencing::{Fence, FenceRecord, uptime_at};
+use pki::write_private;
 use serde::{Deserialize, Serialize};
-use trust::write_private;
 
 use crate::cache::read;
 

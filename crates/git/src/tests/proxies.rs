@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use pki::{ProxySettings, TrustAnchors};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::{ServerConfig, pki_types::PrivateKeyDer};
 use tokio::{
@@ -10,7 +11,6 @@ use tokio::{
     runtime::Runtime,
 };
 use tokio_rustls::TlsAcceptor;
-use trust::{ProxySettings, TrustAnchors};
 
 use super::{
     super::{Auth, Delivery, Error, Mirror, Remote, STATUS_BRANCH, StatusCommit},

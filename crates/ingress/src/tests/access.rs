@@ -168,7 +168,7 @@ async fn only_a_trusted_proxy_speaks_the_proxy_protocol() {
 async fn ask_with_tls(
     world: &World,
     host: &str,
-    identity: Option<&trust::CertifiedKey>,
+    identity: Option<&pki::CertifiedKey>,
 ) -> (StatusCode, String) {
     let mut config = crate::pod_connector().unwrap().config().as_ref().clone();
     if let Some(identity) = identity {
@@ -192,9 +192,9 @@ async fn ask_with_tls(
 #[tokio::test]
 async fn a_client_needs_a_certificate_of_the_named_authority() {
     let now = Timestamp(k8s_openapi::jiff::Timestamp::now().as_millisecond());
-    let leaf = trust::Leaf { common_name: "ann, admin".to_owned(), days: 1, ..Default::default() };
+    let leaf = pki::Leaf { common_name: "ann, admin".to_owned(), days: 1, ..Default::default() };
     let (ours, other) =
-        (trust::Ca::generate("a", now).unwrap(), trust::Ca::generate("b", now).unwrap());
+        (pki::Ca::generate("a", now).unwrap(), pki::Ca::generate("b", now).unwrap());
     let (member, stranger) = (ours.issue(&leaf, now).unwrap(), other.issue(&leaf, now).unwrap());
     let backend = Backend::echoing().await;
     let objects = |mode: &str| {

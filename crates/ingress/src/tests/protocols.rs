@@ -181,9 +181,9 @@ async fn a_call_of_grpc_has_its_trailers() {
 #[tokio::test]
 async fn a_pod_may_want_tls() {
     let now = Timestamp(1_800_000_000_000);
-    let leaf = trust::Leaf { names: vec!["pod".into()], days: 9, ..trust::Leaf::default() };
-    let ca = trust::Ca::generate("test", now).unwrap();
-    let config = trust::server(ca.certificate(), &ca.issue(&leaf, now).unwrap(), &[]).unwrap();
+    let leaf = pki::Leaf { names: vec!["pod".into()], days: 9, ..pki::Leaf::default() };
+    let ca = pki::Ca::generate("test", now).unwrap();
+    let config = pki::server(ca.certificate(), &ca.issue(&leaf, now).unwrap(), &[]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();
     tokio::spawn(async move {

@@ -15,8 +15,8 @@ use super::{
 pub(super) fn secret(name: &str) -> Value {
     let now = Timestamp(1_800_000_000_000);
     let names = vec![name.to_owned()];
-    let leaf = trust::Leaf { names, days: 9, common_name: name.to_owned(), ..Default::default() };
-    let issued = trust::Ca::generate("test", now).unwrap().issue(&leaf, now).unwrap();
+    let leaf = pki::Leaf { names, days: 9, common_name: name.to_owned(), ..Default::default() };
+    let issued = pki::Ca::generate("test", now).unwrap().issue(&leaf, now).unwrap();
     json!({
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls",
         "metadata": { "name": name, "namespace": "shop" },
@@ -31,7 +31,7 @@ pub(super) fn secret(name: &str) -> Value {
 async fn shown(world: &World, host: &str) -> String {
     let stream = world.tls(host, &[]).await;
     let chain = stream.get_ref().1.peer_certificates().unwrap();
-    trust::identity(&chain[0]).unwrap().user
+    pki::identity(&chain[0]).unwrap().user
 }
 
 #[tokio::test]

@@ -141,7 +141,7 @@ async fn is_served(
         .with_protocol_versions(&[version])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(trust::AnyCertificate::default()))
+        .with_custom_certificate_verifier(Arc::new(pki::AnyCertificate::default()))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     let session = ClientConnection::new(Arc::new(config), "web.example".try_into().unwrap());
     let mut stream = StreamOwned::new(session.unwrap(), TcpStream::connect(world.https).unwrap());

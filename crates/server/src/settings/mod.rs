@@ -222,7 +222,7 @@ fn read_record(dir: &Path) -> Result<SettingsRecord, Error> {
 }
 
 fn write_record(path: &Path, record: &SettingsRecord) -> io::Result<()> {
-    trust::write_private(path, &serde_json::to_vec_pretty(record)?)
+    pki::write_private(path, &serde_json::to_vec_pretty(record)?)
 }
 
 fn file_error(path: &Path, cause: io::Error) -> Error {
