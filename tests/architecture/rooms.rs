@@ -10,7 +10,7 @@ use super::{
 
 /// Rooms that decide from values alone: no clocks, no I/O, no order that differs between replicas.
 const PURE: [&str; 13] = [
-    "cel", "health", "kinds", "lead", "model", "node", "page", "plan", "policy", "render",
+    "cel", "health", "kinds", "lead", "model", "node", "webui", "plan", "policy", "render",
     "report", "schedule", "state",
 ];
 

@@ -39,7 +39,7 @@ async fn below(Path(path): Path<String>, headers: HeaderMap) -> Response {
 }
 
 fn file(path: &str, asked_with: &HeaderMap) -> Response {
-    let Some(file) = page::file(path) else {
+    let Some(file) = webui::file(path) else {
         return Failure::not_found(format!("the page has no file {path:?}")).into_response();
     };
     // Weak, because both forms of the file have the same tag (RFC 9110 §8.8.1).
