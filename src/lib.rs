@@ -12,7 +12,7 @@ pub use kinds;
 
 pub use git;
 pub use render;
-pub use seal;
+pub use sops;
 
 pub use state;
 

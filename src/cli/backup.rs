@@ -24,12 +24,12 @@ use crate::{
     config::ServerConfig,
     pki,
     pki::{Ca, KeyFiles, TokenKey, private_dir, write_private},
-    seal,
-    seal::Keyring,
     server::{
         BACKUP_PATH, Backup, PKI, begin_from, check_source, server_leaf, view_of_folder,
         with_stored_settings,
     },
+    sops,
+    sops::Keyring,
 };
 
 /// Write the whole cluster into one file: its objects, its keys and its configuration
@@ -82,7 +82,7 @@ pub(super) async fn run(verb: &Verb) -> Result<(), Error> {
     let backup =
         Backup::read(&bytes).map_err(|e| Error::ours(format!("the backup cannot be used: {e}")))?;
     if !verb.recipients.is_empty() {
-        bytes = seal::encrypt(&bytes, &verb.recipients).map_err(|e| Error::yours(e.to_string()))?;
+        bytes = sops::encrypt(&bytes, &verb.recipients).map_err(|e| Error::yours(e.to_string()))?;
     }
     write_private(&verb.to, &bytes)
         .map_err(|e| Error::yours(format!("{}: {e}", verb.to.display())))?;
@@ -142,7 +142,7 @@ fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
     }
     let wrong = |path: &Path, why: String| Error::yours(format!("{}: {why}", path.display()));
     let mut bytes = fs::read(path).map_err(|e| wrong(path, e.to_string()))?;
-    if seal::is_encrypted(&bytes) {
+    if sops::is_encrypted(&bytes) {
         let key = key.ok_or_else(|| {
             let hint = "name the file with the private key that opens it with --age-key";
             wrong(path, "it is sealed".to_owned()).hint(hint)
@@ -282,10 +282,10 @@ mod tests {
     fn a_sealed_backup_asks_for_its_key() {
         let dir = tempfile::tempdir().unwrap();
         let (file, key) = (dir.path().join("cluster.backup"), dir.path().join("age.key"));
-        let (text, recipient) = seal::generate("2026-01-31T09:30:00Z");
+        let (text, recipient) = sops::generate("2026-01-31T09:30:00Z");
         fs::write(&key, text).unwrap();
         let bytes = backup(json!({})).encode().unwrap();
-        write_private(&file, &seal::encrypt(&bytes, &[recipient]).unwrap()).unwrap();
+        write_private(&file, &sops::encrypt(&bytes, &[recipient]).unwrap()).unwrap();
         let error = read(&file, None).unwrap_err();
         assert!(error.message.contains("sealed") && error.hint.unwrap().contains("--age-key"));
         assert_eq!(read(&file, Some(&key)).unwrap().made_at, Timestamp(7));

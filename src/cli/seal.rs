@@ -9,7 +9,8 @@ use crate::{
     config::read_yaml,
     model::text,
     render::sealed::{Rule, RuleFields},
-    seal::{self, Fault, Order},
+    sops,
+    sops::{Fault, Order},
 };
 
 /// The file that names the recipients of a repository's sealed files, in the format of SOPS.
@@ -76,7 +77,7 @@ pub(super) async fn run(verb: &Verb) -> Result<(), Error> {
         only_encrypted: creation_rule.mac_only_encrypted,
         now: &now,
     };
-    let sealed = seal::seal(&text, &order).map_err(|fault| match fault {
+    let sealed = sops::seal(&text, &order).map_err(|fault| match fault {
         Fault::File(_) | Fault::Empty(_) => Error::yours(fault.to_string()),
         Fault::Recipient(_) => Error::yours(fault.to_string())
             .hint("give one with --recipient, or name it in .sops.yaml"),
@@ -94,7 +95,7 @@ pub(super) fn new_key(path: &Path) -> Result<String, Error> {
     if path.exists() {
         return Err(Error::yours(format!("{} exists; it was not overwritten", path.display())));
     }
-    let (text, recipient) = seal::generate(&machine::now().to_string());
+    let (text, recipient) = sops::generate(&machine::now().to_string());
     machine::write(path, text.as_bytes())?;
     Ok(recipient)
 }
@@ -294,7 +295,7 @@ stores: {yaml: {indent: 2}}
         tokio::runtime::Runtime::new().unwrap().block_on(run(&verb)).unwrap();
         let sealed = std::fs::read_to_string(&file).unwrap();
         assert!(sealed.contains(&recipient) && !sealed.contains("hunter2"), "{sealed}");
-        let keyring = seal::Keyring::parse(&std::fs::read_to_string(&key).unwrap()).unwrap();
+        let keyring = sops::Keyring::parse(&std::fs::read_to_string(&key).unwrap()).unwrap();
         let result = crate::render::render_file("db.yaml", sealed.as_bytes());
         assert_eq!(result.sealed.iter().flat_map(|file| keyring.prove(file)).count(), 0);
     }

@@ -180,7 +180,7 @@ fn pods_are_given_what_they_ask_for() {
 fn sealed_values_reach_the_pods_that_use_them() {
     let test = "sealed_values_reach_the_pods_that_use_them";
     let Some(w) = World::up(test, 1) else { return };
-    let (key, recipient) = mainstay::seal::generate("2026-11-26T02:45:36Z");
+    let (key, recipient) = mainstay::sops::generate("2026-11-26T02:45:36Z");
     std::fs::write(w.path("age.key"), key).unwrap();
     let key = w.path("age.key").display().to_string();
     begin_with(&w, &[1], &format!("{CALM}source: {{decryption: {{ageKeyFile: {key}}}}}\n"));
@@ -188,7 +188,7 @@ fn sealed_values_reach_the_pods_that_use_them() {
     let sealed = |of: &str| {
         let secret = object("Secret", "sec", &json!({"stringData": {"pw": canary(of)}}));
         let map = object("ConfigMap", "cfg", &json!({"data": {"word": canary(of)}}));
-        let order = mainstay::seal::Order {
+        let order = mainstay::sops::Order {
             path: "sec.yaml",
             recipients: std::slice::from_ref(&recipient),
             rule: &mainstay::render::sealed::Rule::usual(),
@@ -200,7 +200,7 @@ fn sealed_values_reach_the_pods_that_use_them() {
             serde_yaml::to_string(&value).unwrap()
         };
         let plain = format!("{}---\n{}", yaml(secret), yaml(map));
-        mainstay::seal::seal(&plain, &order).unwrap()
+        mainstay::sops::seal(&plain, &order).unwrap()
     };
     let mut web = container("web", &["serve", "8080"]);
     web["env"] = json!([

@@ -19,8 +19,8 @@ use node::streams::{
     spdy::{Decoder, Encoder, Event},
 };
 use render::{FileObject, render_file};
-use seal::Keyring;
 use serde_json::Value;
+use sops::Keyring;
 
 /// The frames of moby/spdystream for an exec: its streams, input, and the end of the input; then a
 /// ping and the rest.

@@ -245,7 +245,7 @@ fn a_seal_is_neither_broken_nor_brought_along() {
         "written out of sealed files alone",
     );
     // The Secret is sealed for a key that the cluster does not have.
-    let other = mainstay::seal::generate("now").1;
+    let other = mainstay::sops::generate("now").1;
     world.pushes("db.yaml", &sealed.seal(&secret(CANARY), &["--recipient", &other]));
     world.until("what nobody can open is refused", || {
         let commits = sealed.kubectl(0, &["get", "commits", "-o", "json"]).unwrap();
@@ -258,7 +258,7 @@ fn a_seal_is_neither_broken_nor_brought_along() {
     world.kill(0);
     world.until("it has ended", || !Path::new(&process).exists());
     let key = sealed.desk.path().join("age.key");
-    fs::write(key, mainstay::seal::generate("now").0).unwrap();
+    fs::write(key, mainstay::sops::generate("now").0).unwrap();
     world.start_again(0);
     world.until("it is told what stays sealed", || {
         let readiness = sealed.kubectl(0, &["get", "--raw", "/readyz/sealed"]);

@@ -23,7 +23,7 @@ use plan::{
     },
     survivors::Patience,
 };
-use seal::Keyring;
+use sops::Keyring;
 use state::{Command, MAIN_SOURCE, View};
 use tokio::sync::Notify;
 

@@ -99,7 +99,7 @@ use pki::{KeyFiles, TrustAnchors};
 use plan::cluster::server_node::ServerMachine;
 use presence::NodePages;
 use raft::{Node, TlsDial};
-use seal::Keyring;
+use sops::Keyring;
 use state::{Command, MAIN_SOURCE};
 use supervisor::CriticalTasks;
 use tokio::{net::TcpListener, sync::watch};

@@ -12,8 +12,8 @@ use git::{At, BlobId, Change, File, Files, Limits, Reader};
 use imbl::OrdMap;
 use model::{CommitId, Key, Problem};
 use render::{FileResult, Ignore, Layout, Manifests, PathContent, RenderedObject};
-use seal::Keyring;
 use smol_str::SmolStr;
+use sops::Keyring;
 use state::View;
 
 use super::{

@@ -10,8 +10,8 @@ use git::{At, FILE_BYTES_MAX, Limits, Reader};
 use imbl::{OrdMap, OrdSet};
 use model::{CommitId, Key, Problem};
 use render::{Budget, Cost, Files, Layout, Manifests, PathContent, RemoteBase};
-use seal::Keyring;
 use smol_str::SmolStr;
+use sops::Keyring;
 
 use super::{
     remote_bases::{OpenBases, RemoteBases},

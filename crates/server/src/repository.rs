@@ -14,7 +14,7 @@ use plan::delivery::{
     unpushed,
 };
 use render::{Manifests, edit::Edit};
-use seal::Keyring;
+use sops::Keyring;
 use state::{Quota, View};
 
 use super::{

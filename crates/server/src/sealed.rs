@@ -10,7 +10,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use model::{GroupKind, Object, Problem, Seal, session::AssignmentUpdate};
 use render::{FileResult, PathContent, render_file};
-use seal::{Keyring, Whole};
+use sops::{Keyring, Whole};
 use state::{DesiredObject, View};
 
 use super::Store;

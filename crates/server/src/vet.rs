@@ -9,7 +9,7 @@ use plan::delivery::{
     intake::{self, admit},
     vet,
 };
-use seal::Keyring;
+use sops::Keyring;
 use state::{Command, Entry, Expect, MAIN_SOURCE, Op, Part, State};
 
 use super::{remote_bases::RemoteBases, rendered_commit::RenderedCommit};

@@ -11,10 +11,7 @@ use axum::body::Bytes;
 use futures_util::{Stream, stream};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
-use crate::{
-    cli::Error,
-    seal::{self, Keyring},
-};
+use crate::{cli::Error, sops, sops::Keyring};
 
 /// The size of the pieces in which an archive is sent.
 const PIECE_BYTES: usize = 256 << 10;
@@ -35,7 +32,7 @@ pub(super) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Re
     let mut file = file.map_err(|e| wrong(&part, e))?;
     let copied = match recipients {
         [] => io::copy(&mut from, &mut file).map(drop),
-        _ => seal::encrypt_stream(from, &mut file, recipients).map_err(io::Error::other),
+        _ => sops::encrypt_stream(from, &mut file, recipients).map_err(io::Error::other),
     };
     if let Err(error) = copied.and_then(|()| file.sync_all()) {
         fs::remove_file(&part).map_err(|e| wrong(&part, e))?;
@@ -50,7 +47,7 @@ pub(super) fn write(mut from: impl Read, to: &Path, recipients: &[String]) -> Re
 /// Opens an archive; a sealed one with the private key in the file `key`.
 pub(super) fn open(path: &Path, key: Option<&Path>) -> Result<Box<dyn Read + Send>, Error> {
     let mut file = BufReader::new(fs::File::open(path).map_err(|e| wrong(path, e))?);
-    if !seal::is_encrypted(file.fill_buf().map_err(|e| wrong(path, e))?) {
+    if !sops::is_encrypted(file.fill_buf().map_err(|e| wrong(path, e))?) {
         return Ok(Box::new(file));
     }
     let hint = "name the file with the private key that opens it with --age-key";
@@ -94,7 +91,7 @@ mod tests {
     async fn an_archive_is_private_and_a_sealed_one_needs_its_key_and_its_end() {
         let dir = tempfile::tempdir().unwrap();
         let (file, key) = (dir.path().join("db.tar"), dir.path().join("backup.key"));
-        let (text, recipient) = seal::generate("2026-01-31T09:30:00Z");
+        let (text, recipient) = sops::generate("2026-01-31T09:30:00Z");
         fs::write(&key, text).unwrap();
         let data = vec![7; PIECE_BYTES + 5];
         write(&data[..], &file, &[]).unwrap();

@@ -20,7 +20,7 @@ use tokio::{
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::{Common, Error, client::Client, output, progress::Progress, text};
-use crate::{report::ClaimLine, seal};
+use crate::{report::ClaimLine, sops};
 
 /// Longest time until a node has reported a folder that left its trash.
 const REPORT_TIME: Duration = Duration::from_secs(30);
@@ -149,7 +149,7 @@ async fn backup(
 ) -> Result<(), Error> {
     if !recipients.is_empty() {
         // A wrong recipient is the user's mistake, and is found before the transfer.
-        seal::encrypt(&[], recipients).map_err(|e| Error::yours(e.to_string()))?;
+        sops::encrypt(&[], recipients).map_err(|e| Error::yours(e.to_string()))?;
     }
     let lines = list(client).await?;
     let line = find(&lines, claim)?;

@@ -16,8 +16,8 @@ use render::{
     PathContent,
     edit::{self, Delta, Repository, Rewritten},
 };
-use seal::Keyring;
 use serde_json::Value;
+use sops::Keyring;
 use state::{MAIN_SOURCE, Origin, Quota, View};
 
 use super::{

@@ -13,8 +13,8 @@ use render::{
     render_file,
     sealed::{Rule, is_sealed},
 };
-use seal::{Fault, Order, Plain};
 use serde_json::Value;
+use sops::{Fault, Order, Plain};
 
 use super::gather::Ground;
 
@@ -181,7 +181,7 @@ fn for_cluster(ground: &Ground<'_>, path: &str, bytes: &[u8]) -> Result<Vec<u8>,
     let (rule, now) = (Rule::usual(), written(ground.now));
     let recipients = ground.keyring.recipients();
     let order = Order { path, recipients, rule: &rule, only_encrypted: false, now: &now };
-    or_plain(path, bytes, |text| seal::seal(text, &order))
+    or_plain(path, bytes, |text| sops::seal(text, &order))
 }
 
 /// The sealed file; a file without values stays as it is.

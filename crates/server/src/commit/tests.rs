@@ -6,8 +6,8 @@ use render::{
     edit,
     sealed::{Rule, is_sealed},
 };
-use seal::Keyring;
 use serde_json::{Value, json};
+use sops::Keyring;
 use testutil::{Cluster, FIRST, SECOND};
 
 use super::{gather::change, *};
@@ -254,10 +254,10 @@ fn what_is_sealed_stays_so_wherever_a_kustomization_names_it() {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     use serde_json::json;
 
-    let (identity, recipient) = seal::generate("now");
+    let (identity, recipient) = sops::generate("now");
     let (keyring, recipients) = (Keyring::parse(&identity).unwrap(), [recipient]);
     let rule = Rule::usual();
-    let order = seal::Order {
+    let order = sops::Order {
         path: "s.yaml",
         recipients: &recipients,
         rule: &rule,
@@ -267,7 +267,7 @@ fn what_is_sealed_stays_so_wherever_a_kustomization_names_it() {
     let secret = |name: &str, data: &str| {
         format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {name}\n{data}")
     };
-    let sealed = |data: &str| Some(seal::seal(&secret("db", data), &order).unwrap());
+    let sealed = |data: &str| Some(sops::seal(&secret("db", data), &order).unwrap());
     let text = |text: &str| Some(text.to_owned());
     let mut world = World::new();
     world.commit(&[
