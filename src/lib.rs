@@ -20,7 +20,7 @@ pub use pki;
 
 pub use raft;
 
-pub use policy;
+pub use admission;
 
 pub use plan;
 pub use schedule;

@@ -10,8 +10,19 @@ use super::{
 
 /// Rooms that decide from values alone: no clocks, no I/O, no order that differs between replicas.
 const PURE: [&str; 13] = [
-    "cel", "health", "kinds", "lead", "model", "node", "webui", "plan", "policy", "render",
-    "report", "schedule", "state",
+    "cel",
+    "health",
+    "kinds",
+    "lead",
+    "model",
+    "node",
+    "webui",
+    "plan",
+    "admission",
+    "render",
+    "report",
+    "schedule",
+    "state",
 ];
 
 /// Outside crates that only carry values, and never touch files, clocks or sockets.

@@ -1,6 +1,7 @@
 //! Authenticates a request by the client's certificate, by a bearer token, or as anonymous, and
 //! applies impersonation.
 
+use admission::join_token;
 use axum::{
     extract::Request,
     http::{HeaderMap, HeaderValue, header},
@@ -9,7 +10,6 @@ use axum::{
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use k8s_openapi::api::core::v1::Secret;
 use model::Timestamp;
-use policy::join_token;
 use state::View;
 
 use super::{

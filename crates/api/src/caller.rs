@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use policy::rbac::Who;
+use admission::rbac::Who;
 
 use crate::Failure;
 

@@ -83,6 +83,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tower::{Service, ServiceExt};
 
+pub use ::admission::join_token::is_same;
 pub use admission::webhooks;
 pub use adopt::{AdoptReport, adoptable};
 pub use aggregation::{
@@ -99,7 +100,6 @@ pub use gate::{REQUEST_SECONDS_MAX, REQUESTS_MAX, STREAMS_MAX};
 pub use health::Check;
 pub use metrics::{encode, encode_only, metrics_page, metrics_router};
 pub use model::CommitFailure;
-pub use policy::join_token::is_same;
 pub use request::{RequestInfo, ResourceInfo};
 pub use resources::{Draft, NO_KEY, WriteRequest, Writes};
 pub use streams::connect_to_service;

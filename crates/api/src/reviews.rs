@@ -1,6 +1,7 @@
 //! Reviews of tokens and of access, answered without storing anything (authentication.k8s.io and
 //! authorization.k8s.io).
 
+use admission::rbac;
 use axum::{
     body::Bytes,
     extract::{Extension, Path, State},
@@ -13,7 +14,6 @@ use k8s_openapi::api::{
     rbac::v1::PolicyRule,
 };
 use kinds::ANSWERED;
-use policy::rbac;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use state::View;

@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
+use admission::join_token;
 use k8s_openapi::api::core::v1::{Node, Pod, Secret};
 use kinds::GitSource;
 use model::{Key, NodeName, Object, session::Survivor};
-use policy::join_token;
 use state::{Command, View};
 
 use super::{

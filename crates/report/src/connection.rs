@@ -1,10 +1,13 @@
 //! Explains whether one pod may connect to another.
 
+use admission::{
+    network,
+    network::{Connection, refusals},
+};
 use health::pods_of;
 use k8s_openapi::api::core::v1::Pod;
 use kinds::isolation::Direction;
 use model::Object;
-use policy::network::{self, Connection, refusals};
 use state::View;
 
 use super::why::{WhyStep, name, origin, step};

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admission::join_token;
 use k8s_openapi::api::{
     core::v1::{Namespace, Pod, Secret},
     networking::v1::{Ingress, NetworkPolicy},
@@ -10,7 +11,6 @@ use k8s_openapi::api::{
 };
 use kinds::{GitSource, HostOwners, gateway::HttpRoute};
 use model::{MAIN_SOURCE, Object, Seal};
-use policy::join_token;
 use serde::{Deserialize, Serialize};
 use state::View;
 

@@ -3,6 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use admission::{
+    Write, Writer,
+    webhooks::{Veto, concerns},
+};
 use api::webhooks::{Review, mutate, validate};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use k8s_openapi::api::admissionregistration::v1::{
@@ -11,10 +15,6 @@ use k8s_openapi::api::admissionregistration::v1::{
 };
 use model::{Key, Object, Problem, RequestId};
 use plan::delivery::intake::{Candidate, GIT_WRITER, differs};
-use policy::{
-    Write, Writer,
-    webhooks::{Veto, concerns},
-};
 use state::{Command, DesiredObject, Entry, Expect, Op, Origin, Part, State, View};
 
 use super::{import_error::Error, webhooks::Caller};

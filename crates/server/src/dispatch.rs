@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use admission::deleted_nodes::is_shut_out;
 use lead::{Agents, Reply, Session, SessionWork};
 use model::{
     NodeName,
@@ -23,7 +24,6 @@ use plan::{
     cluster::namesake::{self, Namesakes},
     survivors::awaited,
 };
-use policy::deleted_nodes::is_shut_out;
 use raft::{ProposeError, Role};
 use report::Sample;
 use state::{Outcome, Refusal};

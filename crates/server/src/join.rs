@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use admission::deleted_nodes;
 use api::{Deed, Peer};
 use axum::{
     Extension, Json, Router,
@@ -21,7 +22,6 @@ use plan::cluster::{
     namesake,
     token::{Role, Token, create, create_for_server, redeem},
 };
-use policy::deleted_nodes;
 use raft::ProposeError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use admission::deleted_nodes::is_shut_out;
 use api::{Front, Peer};
 use axum::{
     body::{Body, Bytes},
@@ -26,7 +27,6 @@ use hyper_util::{
     server::conn::auto,
 };
 use pki::{ALPN_AGENT, ALPN_RAFT, Identity};
-use policy::deleted_nodes::is_shut_out;
 use rustls::ServerConfig;
 use state::View;
 use tokio::{

@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admission::{
+    Write, Writer,
+    webhooks::{Veto, concerns, is_heard},
+};
 use api::webhooks::{mutate, validate};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use lead::Driver;
 use model::{Key, Object};
 use plan::Proposal;
-use policy::{
-    Write, Writer,
-    webhooks::{Veto, concerns, is_heard},
-};
 use state::{Command, Expect, NewEvent, Op, View};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 

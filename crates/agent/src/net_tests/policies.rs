@@ -8,9 +8,9 @@ use std::{
     time::Duration,
 };
 
+use admission::network::{Connection, refusals, resolved};
 use k8s_openapi::api::{core::v1::Pod, networking::v1::NetworkPolicy};
 use node::rules::{Facts, Family, LocalPod, build};
-use policy::network::{Connection, refusals, resolved};
 use serde_json::{Value, json};
 use testutil::Cluster;
 

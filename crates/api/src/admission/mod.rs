@@ -13,7 +13,7 @@
 //! | escalation of roles (`authz`) | | yes |
 //! | [`validating`]: ValidatingAdmissionPolicies, of deletions too ([`validate_deletion`]) | | yes |
 //! | [`policy`], last, because it charges quotas | yes | yes |
-//! | [`policy::mutating`]: MutatingAdmissionPolicies, by [`ask_mutating`] | yes | yes |
+//! | [`admission::mutating`]: MutatingAdmissionPolicies, by [`ask_mutating`] | yes | yes |
 //! | [`webhooks`]: other programs, asked by [`ask_mutating`] and [`ask_validating`] | yes | yes |
 
 mod certificate;
@@ -23,9 +23,9 @@ mod pod_certificate;
 mod tests;
 pub mod webhooks;
 
+use admission::{Ledger, Refusal, Write, Writer, validating, webhooks::Veto};
 use kinds::KindInfo;
 use model::Object;
-use policy::{Ledger, Refusal, Write, Writer, validating, webhooks::Veto};
 use serde_json::Value;
 use state::{Op, View};
 
@@ -102,9 +102,9 @@ impl<'a> Attempt<'a> {
     }
 
     /// The attempt without its user, for rules that do not depend on the user.
-    fn of_anybody(&self) -> policy::Attempt<'a> {
+    fn of_anybody(&self) -> admission::Attempt<'a> {
         let Self { view, info, subresource, live, .. } = *self;
-        policy::Attempt { view, info, subresource, live }
+        admission::Attempt { view, info, subresource, live }
     }
 
     fn answer(&self, refused: &Refusal) -> Failure {
@@ -117,7 +117,7 @@ pub(super) fn mutate(attempt: &Attempt<'_>, value: &mut Value) -> Result<(), Fai
     if attempt.live.is_none() && attempt.is("certificates.k8s.io", "certificatesigningrequests") {
         certificate::asker(attempt.user, value);
     }
-    policy::complete(&attempt.of_anybody(), value).map_err(|refused| attempt.answer(&refused))
+    admission::complete(&attempt.of_anybody(), value).map_err(|refused| attempt.answer(&refused))
 }
 
 /// Lets webhooks change an object before it is validated. Returns the object if a webhook changed
@@ -156,7 +156,7 @@ pub(super) async fn ask_without_change(
     connection: Option<&Value>,
     dry_run: bool,
 ) -> Result<Vec<String>, Failure> {
-    if !policy::webhooks::concerns(attempt.view, attempt.info) {
+    if !admission::webhooks::concerns(attempt.view, attempt.info) {
         return Ok(Vec::new());
     }
     let write = Write { connection, ..attempt.write(None, dry_run) };
@@ -203,7 +203,7 @@ pub(super) fn validate(
     pod_certificate::validate(attempt, object)?;
     let mut warnings = attempt.ask_policies(Some(object), dry_run)?;
     let mut ledger = Ledger::new(attempt.view);
-    let policy_warnings = policy::check(&attempt.of_anybody(), object, &mut ledger);
+    let policy_warnings = admission::check(&attempt.of_anybody(), object, &mut ledger);
     warnings.extend(policy_warnings.map_err(|refused| attempt.answer(&refused))?);
     Ok(AdmissionResult { warnings, charges: ledger.charges() })
 }

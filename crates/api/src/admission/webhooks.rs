@@ -1,18 +1,18 @@
 //! Lets policies and webhooks change a write, and asks webhooks whether they refuse it.
 //!
-//! [`policy::webhooks`] decides which webhooks are asked, and what their answers mean. A
+//! [`admission::webhooks`] decides which webhooks are asked, and what their answers mean. A
 //! [`WebhookCaller`] sends the questions. The API calls this module for its writes, and the server
 //! calls it for commits and for the objects of controllers (docs/adr/0049-webhooks.md).
 
 use std::time::Duration;
 
+use admission::{
+    Write, mutating, webhooks,
+    webhooks::{Consent, Veto, Webhook},
+};
 use futures_util::future::{BoxFuture, join_all};
 use k8s_openapi::api::admissionregistration::v1::WebhookClientConfig;
 use model::Object;
-use policy::{
-    Write, mutating,
-    webhooks::{self, Consent, Veto, Webhook},
-};
 use serde_json::Value;
 
 use crate::{

@@ -1,12 +1,12 @@
 //! Prevents escalation: checks on writing roles and bindings
 //! (kubernetes.io/docs/reference/access-authn-authz/rbac, privilege escalation prevention).
 
+use admission::{escalation, rbac};
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef,
 };
 use kinds::KindInfo;
 use model::Object;
-use policy::{escalation, rbac};
 use state::View;
 
 use super::{Action, Target, may};

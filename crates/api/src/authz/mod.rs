@@ -12,11 +12,14 @@ mod node;
 mod tests;
 mod verbs;
 
+use admission::{
+    rbac,
+    rbac::{ResourceRequest, What},
+};
 use axum::{
     extract::Request,
     response::{IntoResponse, Response},
 };
-use policy::rbac::{self, ResourceRequest, What};
 use state::View;
 
 pub(super) use escalation::may_grant;

@@ -1,5 +1,6 @@
 //! Deletes one object, or all objects that match a selector.
 
+use ::admission::deleted_nodes;
 use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
@@ -7,7 +8,6 @@ use axum::{
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kinds::{KindInfo, Reason, SYSTEM_PRIORITY_CLASSES};
 use model::{Key, Object};
-use policy::deleted_nodes;
 use serde_json::{Value, json};
 use state::{DELETED, Expect, NewEvent, Op, Part, View};
 

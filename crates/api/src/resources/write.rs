@@ -225,7 +225,7 @@ async fn prepare(
         Onto::All(live) => view.kinds().replace(live, value, strictness),
         Onto::Status(live) => view.kinds().admit_status(live, value, strictness),
     };
-    let is_hooked = policy::webhooks::concerns(view, info);
+    let is_hooked = ::admission::webhooks::concerns(view, info);
     let unread = is_hooked.then(|| value.clone());
     let mut admitted = admit(value, strictness);
     let mut webhook_warnings = Vec::new();

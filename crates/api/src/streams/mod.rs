@@ -120,7 +120,7 @@ async fn ask_webhooks(
 ) -> Result<(), Failure> {
     let view = api.view();
     let Some(info) = kinds::lookup_resource("", &resource.resource) else { return Ok(()) };
-    let Some(user) = user.as_ref().filter(|_| policy::webhooks::concerns(&view, info)) else {
+    let Some(user) = user.as_ref().filter(|_| ::admission::webhooks::concerns(&view, info)) else {
         return Ok(());
     };
     // `services/{[scheme:]name[:port]}/proxy`

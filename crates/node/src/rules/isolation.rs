@@ -1,8 +1,9 @@
 //! The connections that NetworkPolicies allow, as chains.
 //!
 //! In: the pods of this node with their addresses, and the policies of their namespaces, whose
-//! peers are ranges of addresses (`policy::network`). Out: chains behind `KUBE-POLICY`, which see
-//! each new connection from or to a pod of this node, after the translation of Service addresses.
+//! peers are ranges of addresses (`admission::network`). Out: chains behind `KUBE-POLICY`, which
+//! see each new connection from or to a pod of this node, after the translation of Service
+//! addresses.
 //!
 //! | chain | holds |
 //! |---|---|

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use admission::TIMES;
 use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use model::Key;
-use policy::TIMES;
 use state::{Change, View};
 
 use crate::{Controller, Inputs, Plan, Timing, batch::Batch};

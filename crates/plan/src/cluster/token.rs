@@ -9,11 +9,11 @@
 
 use std::collections::BTreeMap;
 
+use admission::join_token;
 use k8s_openapi::{
     ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{Object, ObjectError, Timestamp};
-use policy::join_token;
 use serde::{Deserialize, Serialize};
 use state::{Command, Expect, Op, Part, View};
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admission::{Attempt, Ledger, Refusal, Write, Writer, validating};
 use k8s_openapi::{
     api::{
         admissionregistration::v1::{ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding},
@@ -14,7 +15,6 @@ use k8s_openapi::{
 };
 use kinds::{FieldError, Kinds};
 use model::{GroupKind, Key, Object, Problem, RequestId, Timestamp};
-use policy::{Attempt, Ledger, Refusal, Write, Writer, validating};
 use serde_json::Value;
 use state::{Command, DesiredObject, Entry, Expect, Op, Origin, Part, State, View};
 
@@ -160,12 +160,12 @@ fn one(
     if desired.object.key().is::<Pod>() && live.is_none() {
         let mut value = desired.object.value();
         forget_defaults(&mut value);
-        policy::complete(&attempt, &mut value)?;
+        admission::complete(&attempt, &mut value)?;
         if let Ok(object) = Object::from_value(&value) {
             desired.object = object;
         }
     }
-    policy::check(&attempt, &desired.object, ledger)
+    admission::check(&attempt, &desired.object, ledger)
 }
 
 /// Removes a pod's default priority and preemption policy, which a PriorityClass may change.

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admission::{Ledger, Refusal};
 use k8s_openapi::{
     api::{
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
@@ -18,7 +19,6 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
-use policy::{Ledger, Refusal};
 use schedule::Cluster;
 use state::{DesiredObject, Ending, View};
 

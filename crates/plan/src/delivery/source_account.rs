@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use admission::{
+    escalation, rbac,
+    rbac::{ResourceRequest, What, Who},
+};
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef,
 };
 use kinds::GitSourceSpec;
 use model::{Key, Object, Problem};
-use policy::{
-    escalation,
-    rbac::{self, ResourceRequest, What, Who},
-};
 use state::{DesiredObject, Origin, View};
 
 /// The problems of changes that the service account of the source may not make.

@@ -7,13 +7,13 @@
 
 use std::collections::BTreeSet;
 
+use admission::rbac;
 use k8s_openapi::{api::core::v1::Namespace, apimachinery::pkg::apis::meta::v1::Condition};
 use kinds::{
     Commit, CommitPurpose, CommitState, CommitStatus, GitSource, GitSourceJudged, GitSourceSpec,
     GitSourceStatus,
 };
 use model::{CommitId, CommitName, GroupKind, Key, Object, ObjectError, Problem, Timestamp};
-use policy::rbac;
 use render::Manifests;
 use smol_str::SmolStr;
 use state::{Change, Command, Expect, MAIN_SOURCE, NewEvent, Op, Part, View};

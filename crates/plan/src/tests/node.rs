@@ -1,6 +1,6 @@
+use admission::TIMES;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 use model::{NodeName, Timestamp};
-use policy::TIMES;
 use serde_json::json;
 
 use super::world::{World, deployment, pod};

@@ -1,5 +1,8 @@
+use admission::{
+    rbac,
+    rbac::{What, Who},
+};
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
-use policy::rbac::{self, What, Who};
 use serde_json::json;
 
 use super::world::World;

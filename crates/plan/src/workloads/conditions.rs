@@ -4,9 +4,9 @@
 //! The conditions of all workloads have the same fields; this module uses the type of a
 //! ReplicaSet's conditions.
 
+use admission::Refusal;
 use k8s_openapi::api::apps::v1::ReplicaSetCondition as Condition;
 use model::Timestamp;
-use policy::Refusal;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::condition::WAITING;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use admission::{Attempt, Ledger, Refusal};
 use k8s_openapi::{
     Metadata, Resource,
     api::core::v1::{Pod, PodTemplateSpec},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{GroupKind, Key, Object};
-use policy::{Attempt, Ledger, Refusal};
 use serde::Serialize;
 use state::View;
 
@@ -82,10 +82,10 @@ where
     let mut value = serde_json::to_value(typed).unwrap_or_default();
     let Some(info) = kinds::lookup(&GroupKind::of::<T>()) else { return Ok(object(typed)) };
     let attempt = Attempt { view, info, subresource: "", live: None };
-    policy::complete(&attempt, &mut value)?;
+    admission::complete(&attempt, &mut value)?;
     let admitted = kinds::admit(value, kinds::Strictness::Warn);
     let made = admitted.map_or_else(|_| object(typed), |admitted| admitted.object);
-    policy::check(&attempt, &made, ledger)?;
+    admission::check(&attempt, &made, ledger)?;
     Ok(made)
 }
 

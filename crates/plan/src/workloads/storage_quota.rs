@@ -4,9 +4,9 @@
 //! one pod at a time for as long as its pods start. The nodes bound the number of those; what has
 //! no bound is pods that wait, and finished pods of Jobs.
 
+use admission::Refusal;
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use model::Object;
-use policy::Refusal;
 use state::View;
 
 use crate::{batch::Batch, pods};

@@ -190,7 +190,7 @@ async fn a_deleted_node_is_shut_out_and_its_user_hears_of_it() {
     let backend = demo();
     let is_out = || {
         let view = backend.views.borrow().clone();
-        policy::deleted_nodes::is_shut_out(&view, "system:node:n1", model::Timestamp(1000))
+        admission::deleted_nodes::is_shut_out(&view, "system:node:n1", model::Timestamp(1000))
     };
     let dry = answer(&backend, "DELETE", "/api/v1/nodes/n1?dryRun=All", &Value::Null).await;
     assert!(dry.status() == StatusCode::OK && !is_out());

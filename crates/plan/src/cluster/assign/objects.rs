@@ -99,7 +99,7 @@ fn policies_of(view: &View, node: &NodeName) -> Vec<Object> {
     };
     let local = view.list::<NetworkPolicy>(None).filter(|(_, policy)| is_local(policy));
     let with_addresses = local.filter_map(|(_, policy)| {
-        let mut policy = policy::network::resolved(view, policy);
+        let mut policy = admission::network::resolved(view, policy);
         policy.metadata.resource_version = None;
         let object = Object::of(&policy).ok()?;
         policy.metadata.resource_version = Some(fnv1a(object.bytes()).to_string());

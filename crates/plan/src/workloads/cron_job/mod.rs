@@ -13,6 +13,7 @@
 
 use std::collections::BTreeSet;
 
+use admission::Ledger;
 use k8s_openapi::{
     api::{
         batch::v1::{CronJob, CronJobStatus, Job},
@@ -22,7 +23,6 @@ use k8s_openapi::{
 };
 use kinds::{Schedule, Zone};
 use model::{GroupKind, Key, Object, Timestamp};
-use policy::Ledger;
 use state::{Change, Ending, NewEvent, View};
 
 use self::due::{Due, Starts};

@@ -169,7 +169,7 @@ fn carry_out(
     hash: &str,
     work: &Work<'_>,
     batch: &mut Batch,
-) -> Option<policy::Refusal> {
+) -> Option<admission::Refusal> {
     for pod in &work.deletes {
         if batch.is_full() {
             break;

@@ -1,8 +1,8 @@
 //! Grows the claims of a StatefulSet to the size in their template.
 
+use admission::{Attempt, Ledger};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use model::{Object, Quantity};
-use policy::{Attempt, Ledger};
 use schedule::{
     claim_data::folder_id,
     volumes::{ClaimClass, requested},
@@ -21,7 +21,7 @@ pub(super) enum Obstacle {
     #[error("its StorageClass does not allow larger volumes: set allowVolumeExpansion")]
     Class,
     #[error(transparent)]
-    Policy(#[from] policy::Refusal),
+    Policy(#[from] admission::Refusal),
 }
 
 /// Raises the size of `next`, the next version of a live claim, to that of its template. A claim
@@ -45,7 +45,7 @@ pub(super) fn grow(
     resources.requests.get_or_insert_default().insert("storage".to_owned(), size.clone());
     if let Some(info) = kinds::lookup(&live.key().kind) {
         let attempt = Attempt { view, info, subresource: "", live: Some(live) };
-        policy::check(&attempt, &object(&grown), &mut Ledger::new(view))?;
+        admission::check(&attempt, &object(&grown), &mut Ledger::new(view))?;
     }
     *next = grown;
     Ok(())

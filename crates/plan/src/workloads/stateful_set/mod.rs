@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admission::{Ledger, Refusal};
 use k8s_openapi::{
     api::{
         apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus},
@@ -20,7 +21,6 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::LabelSelector,
 };
 use model::{GroupKind, Key, Object, Timestamp};
-use policy::{Ledger, Refusal};
 use state::{Change, NewEvent, View};
 
 pub(crate) use self::identity::may_claim;
