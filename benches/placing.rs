@@ -10,7 +10,7 @@ use std::{
 use mainstay::{
     model::{Object, RequestId, Timestamp},
     plan::{Agenda, Inputs, Pool, Timing, survivors::Survivors},
-    schedule::Cluster,
+    scheduler::Cluster,
     state::{ClusterConfig, Command, Entry, Expect, Op, Part, State, View},
 };
 use serde_json::{Value, json};

@@ -23,7 +23,7 @@ pub use raft;
 pub use admission;
 
 pub use plan;
-pub use schedule;
+pub use scheduler;
 
 pub use report;
 

@@ -21,7 +21,7 @@ const PURE: [&str; 13] = [
     "admission",
     "render",
     "report",
-    "schedule",
+    "scheduler",
     "state",
 ];
 

@@ -8,7 +8,7 @@ use std::{cmp::Reverse, fmt::Display};
 
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, PodStatus, Toleration};
 use model::{Object, Quantity, Timestamp, tolerates};
-use schedule::{Amounts, Eligibility, eligibility, requests};
+use scheduler::{Amounts, Eligibility, eligibility, requests};
 
 use super::{eviction::is_critical, resources};
 

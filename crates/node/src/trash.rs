@@ -7,7 +7,7 @@ use model::{
     CommitRange, Key, Object, Objects, TRASH_SECONDS, Timestamp, TrashedFolder, VOLUME_DELETED_BY,
     VOLUME_EPHEMERAL, VolumeFolder,
 };
-use schedule::{claim_data::folder_id, volumes::claims};
+use scheduler::{claim_data::folder_id, volumes::claims};
 
 /// Most folders of the trash in the status of a node, which is written to the log whole: at about
 /// 200 bytes each. Older ones stay on the disk until they expire.

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ::scheduler::Cluster;
 use model::{Key, Revision, Timestamp};
-use schedule::Cluster;
 use state::{Command, View};
 
 use super::{CONTROLLERS, Inputs, Note, cluster::scheduler, size};

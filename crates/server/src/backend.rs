@@ -36,7 +36,7 @@ use report::{
     Spread,
 };
 use rustls::ClientConfig;
-use schedule::Cluster;
+use scheduler::Cluster;
 use serde_json::Value;
 use state::{Command, Outcome, View};
 use tokio::sync::watch;

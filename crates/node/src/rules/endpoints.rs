@@ -10,7 +10,7 @@ use k8s_openapi::api::{
     discovery::v1::{Endpoint, EndpointSlice},
 };
 use model::NodeName;
-use schedule::ZONE_LABEL;
+use scheduler::ZONE_LABEL;
 use smol_str::SmolStr;
 
 use super::{Facts, Family};

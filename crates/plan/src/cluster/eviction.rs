@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, Pod, PodCondition,
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp, leaves_at};
-use schedule::volumes::claims;
+use scheduler::volumes::claims;
 use state::{Change, View};
 
 use super::{

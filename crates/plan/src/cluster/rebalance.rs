@@ -8,7 +8,7 @@ use k8s_openapi::api::{
     core::v1::{Pod, ReplicationController},
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
-use schedule::{Budget, Cluster};
+use scheduler::{Budget, Cluster};
 use state::View;
 
 use crate::{pods, workloads::disruption};

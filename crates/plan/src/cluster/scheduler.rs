@@ -9,7 +9,7 @@ use k8s_openapi::api::{
     storage::v1::StorageClass,
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
-use schedule::{Cluster, Preemption, Room, Why, may_preempt};
+use scheduler::{Cluster, Preemption, Room, Why, may_preempt};
 use state::{Change, Command, View};
 
 use super::{eviction, pod_group};

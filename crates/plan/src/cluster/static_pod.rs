@@ -51,7 +51,7 @@ fn mirror(pod: &Object, node: &NodeName) -> Option<Object> {
     let spec = pod.view::<Pod>()?.spec.as_ref()?;
     let is_own = spec.node_name.as_deref() == Some(node.as_str())
         && pod.key().name.ends_with(&format!("-{node}"));
-    let claims = schedule::volumes::claims(pod.key(), spec);
+    let claims = scheduler::volumes::claims(pod.key(), spec);
     if !is_own || !used_by(spec, &pod.key().namespace).is_empty() || claims.count() > 0 {
         return None;
     }

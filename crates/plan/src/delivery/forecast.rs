@@ -19,7 +19,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
-use schedule::Cluster;
+use scheduler::Cluster;
 use state::{DesiredObject, Ending, View};
 
 use crate::{

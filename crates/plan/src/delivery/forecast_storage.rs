@@ -8,7 +8,10 @@ use k8s_openapi::api::{
     storage::v1::StorageClass,
 };
 use model::{ClockSteps, Key, LOCAL_DRIVER, NodeName, Object, RequestId, Timestamp};
-use schedule::volumes::{self, ClaimClass, folders, volumes_for};
+use scheduler::{
+    volumes,
+    volumes::{ClaimClass, folders, volumes_for},
+};
 use state::{Command, DesiredObject, Entry, Expect, Op, Part, State, View};
 
 use crate::{

@@ -6,7 +6,7 @@ use k8s_openapi::api::{
     core::v1::{PersistentVolumeClaim, Pod, PodSpec},
 };
 use model::{Key, Object, Problem, Timestamp};
-use schedule::shared_host_port;
+use scheduler::shared_host_port;
 use state::{DesiredObject, View};
 
 use super::{

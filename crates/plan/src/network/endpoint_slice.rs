@@ -12,7 +12,7 @@ use k8s_openapi::{
     apimachinery::pkg::util::intstr::IntOrString,
 };
 use model::{GroupKind, Key, Labels, Object, Selector};
-use schedule::ZONE_LABEL;
+use scheduler::ZONE_LABEL;
 use state::{Change, View};
 
 use super::slices::{self, Port, SERVICE_LABEL, Slices};

@@ -19,8 +19,9 @@ use model::{
     GroupKind, Key, LOCAL_DRIVER, Object, Quantity, SIZES_CONDITION, Timestamp, VOLUME_DELETED_BY,
     VOLUME_EPHEMERAL, VOLUME_NODE, fnv1a, fnv1a_from,
 };
-use schedule::{
-    claim_data::{self, claim_of},
+use scheduler::{
+    claim_data,
+    claim_data::claim_of,
     volumes::{
         ClaimClass, allows, claims, default_class, folders, is_kept_for, reaches, requested,
         volume_of, volumes_for,
@@ -443,7 +444,7 @@ fn folder_on(
 fn host(node: &Object) -> NodeSelector {
     const HOSTNAME: &str = "kubernetes.io/hostname";
     let label = node.meta().labels.as_ref().and_then(|labels| labels.get(HOSTNAME));
-    let Some(value) = label else { return schedule::volumes::only(&node.key().name) };
+    let Some(value) = label else { return scheduler::volumes::only(&node.key().name) };
     let requirement = NodeSelectorRequirement {
         key: HOSTNAME.to_owned(),
         operator: "In".to_owned(),

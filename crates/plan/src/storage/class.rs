@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::{api::storage::v1::StorageClass, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use model::{Key, LOCAL_DRIVER};
-use schedule::volumes::DEFAULT_CLASS;
+use scheduler::volumes::DEFAULT_CLASS;
 use state::{Change, View};
 
 use crate::{Controller, Inputs, Plan, batch::Batch};

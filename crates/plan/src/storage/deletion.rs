@@ -14,7 +14,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use model::{CommitId, CommitRange, GroupKind, Key, Object, VOLUME_DELETED_BY};
-use schedule::claim_data::claim_of;
+use scheduler::claim_data::claim_of;
 use state::{Command, View};
 
 use super::annotate;

@@ -7,7 +7,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{GroupKind, Key, Object};
-use schedule::volumes::claims;
+use scheduler::volumes::claims;
 use state::{Change, View};
 
 use crate::{

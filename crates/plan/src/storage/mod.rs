@@ -2,7 +2,7 @@
 //!
 //! A claim gets a volume that a user created, or a folder of a node. This code decides about
 //! folders; the node's agent creates and removes them. Never here: the choice of a pod's node
-//! (`schedule::volumes` finds the nodes that can provide its volumes).
+//! (`scheduler::volumes` finds the nodes that can provide its volumes).
 
 pub mod claim;
 pub mod restoration;

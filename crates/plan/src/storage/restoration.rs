@@ -2,7 +2,7 @@
 //!
 //! A claim gets its data back when a new commit has the line `This reverts commit <id>` for a
 //! commit that deleted the claim, and the claim or its maker returns with it. The decision is
-//! stored in the `Commit` object; `schedule::claim_data::restored` reads it there.
+//! stored in the `Commit` object; `scheduler::claim_data::restored` reads it there.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use k8s_openapi::api::{
 };
 use kinds::RestoredVolume;
 use model::{CommitId, CommitRange, Key, Object};
-use schedule::claim_data::{self, DeletedData};
+use scheduler::{claim_data, claim_data::DeletedData};
 use state::View;
 
 use super::deletion::owner;

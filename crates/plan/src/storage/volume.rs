@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus,
 };
 use model::{GroupKind, Key, Object, VOLUME_NODE};
-use schedule::{
+use scheduler::{
     claim_data::{folder_id, held, trash_of},
     volumes::reaches,
 };

@@ -160,7 +160,7 @@ fn the_deletion_of_a_namespace_is_noted_on_the_volumes_in_it() {
     }
     world.settle();
     push(&mut world, '2', &[], &history);
-    let noted: Vec<_> = schedule::claim_data::deleted(world.view()).collect();
+    let noted: Vec<_> = scheduler::claim_data::deleted(world.view()).collect();
     assert_eq!(noted.len(), 1, "{noted:?}");
     assert_eq!((noted[0].volume.as_str(), &noted[0].deleted_by.tip), ("shop", &id('2')));
 }

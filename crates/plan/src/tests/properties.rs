@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 };
 use model::{NodeName, Timestamp};
 use proptest::{prelude::*, test_runner::Config};
-use schedule::{Amounts, requests};
+use scheduler::{Amounts, requests};
 use serde_json::json;
 
 use super::{

@@ -17,7 +17,7 @@ use k8s_openapi::{
     apimachinery::pkg::{apis::meta::v1::Condition, util::intstr::IntOrString},
 };
 use model::{GroupKind, Key, Object, Selector, Timestamp};
-use schedule::Budget;
+use scheduler::Budget;
 use state::{Change, View};
 
 use super::rollout;

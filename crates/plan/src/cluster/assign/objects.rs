@@ -18,7 +18,7 @@ use kinds::{
     isolation::{Direction, isolates},
 };
 use model::{GroupKind, Key, NodeName, Object, fnv1a};
-use schedule::volumes::claims;
+use scheduler::volumes::claims;
 use state::{View, has_agent};
 
 use crate::{

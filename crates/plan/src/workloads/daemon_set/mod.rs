@@ -234,7 +234,7 @@ pub(crate) fn nodes(view: &View, template: &PodTemplateSpec) -> Vec<String> {
     places::tolerate(&mut spec);
     let nodes = view.agent_nodes();
     let takes = |(object, node): &(&Object, &Node)| {
-        schedule::eligibility(object, node, &spec) == schedule::Eligibility::Runs
+        scheduler::eligibility(object, node, &spec) == scheduler::Eligibility::Runs
     };
     nodes.filter(takes).map(|(object, _)| object.key().name.to_string()).collect()
 }

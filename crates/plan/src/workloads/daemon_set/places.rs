@@ -7,7 +7,7 @@ use k8s_openapi::api::{
     core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Toleration},
 };
 use model::{Object, Timestamp};
-use schedule::{Eligibility, eligibility};
+use scheduler::{Eligibility, eligibility};
 use state::View;
 
 use super::{FAILURES, GENERATION_LABEL, TEMPLATE_GENERATION};

@@ -3,7 +3,7 @@
 use admission::{Attempt, Ledger};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use model::{Object, Quantity};
-use schedule::{
+use scheduler::{
     claim_data::folder_id,
     volumes::{ClaimClass, requested},
 };
