@@ -8,8 +8,8 @@ use std::{
 };
 
 use mainstay::{
+    controllers::{Agenda, Inputs, Pool, Timing, survivors::Survivors},
     model::{Object, RequestId, Timestamp},
-    plan::{Agenda, Inputs, Pool, Timing, survivors::Survivors},
     scheduler::Cluster,
     state::{ClusterConfig, Command, Entry, Expect, Op, Part, State, View},
 };

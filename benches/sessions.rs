@@ -4,8 +4,8 @@
 use std::time::Instant;
 
 use mainstay::{
+    controllers::cluster::assign::SentState,
     model::{NodeName, Revision},
-    plan::cluster::assign::SentState,
 };
 use serde_json::{Value, json};
 

@@ -22,7 +22,7 @@ pub use raft;
 
 pub use admission;
 
-pub use plan;
+pub use controllers;
 pub use scheduler;
 
 pub use report;

@@ -15,12 +15,12 @@ use super::{
 };
 use crate::{
     config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
-    kinds::GitReference,
-    pki::{Ca, KeyFiles, private_dir, write_private},
-    plan::cluster::{
+    controllers::cluster::{
         token,
         token::{Role, Token},
     },
+    kinds::GitReference,
+    pki::{Ca, KeyFiles, private_dir, write_private},
     server::{OWN_BRANCH, PKI, Setup, check_settings, check_source, own_branch, server_leaf},
     state::Command,
 };

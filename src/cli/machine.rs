@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 use super::Error;
 use crate::{
     agent,
+    controllers::cluster::server_node::ServerMachine,
     model::{NodeName, Timestamp},
     node::{MachineFacts, NodeFacts},
     pki::write_private,
-    plan::cluster::server_node::ServerMachine,
 };
 
 /// The wall clock.

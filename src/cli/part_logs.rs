@@ -24,9 +24,9 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::machine;
 use crate::{
+    controllers::cluster::mirror_pod::LOGS_PATH,
     model::Timestamp,
     node::streams::{log::Filter, multiplex::Source},
-    plan::cluster::mirror_pod::LOGS_PATH,
 };
 
 /// Most lines that are kept for each part: some days in a quiet cluster, some minutes in a troubled

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Common, Error, client::Client, output};
 use crate::{
-    plan::cluster::token::Role,
+    controllers::cluster::token::Role,
     server::{TokenAnswer, TokenRequest},
 };
 

@@ -10,13 +10,13 @@ use authority::Authority;
 use k8s_openapi::api::core::v1::{Event, Secret};
 use mainstay::{
     config::{AcmeConfig, NetworkConfig, ServerConfig, SourceConfig},
+    controllers::cluster::assign::objects_for,
     git,
     ingress::{Addresses, Ingress, PortState},
     kinds,
     model::{Key, NodeName, Object, Timestamp},
     node::ingress::Routes,
     pki::{Ca, KeyFiles},
-    plan::cluster::assign::objects_for,
     server::{Server, Setup, server_leaf},
     state::{Command, Expect, Op, Part},
 };
@@ -213,7 +213,8 @@ async fn a_host_that_leads_nowhere_is_told_and_left_for_a_while() {
     assert!(text.starts_with(expected), "{text}");
     // The next attempt is due in a quarter of an hour, but each change of the cluster causes a
     // check.
-    let (due, wake) = mainstay::plan::acme::due(&view, &authority.directory(), view.applied_at());
+    let (due, wake) =
+        mainstay::controllers::acme::due(&view, &authority.directory(), view.applied_at());
     assert!(due.is_empty() && wake.is_some());
     assert_eq!(authority.book.lock().unwrap().orders.len(), 1);
     server.stop().await;

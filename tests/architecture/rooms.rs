@@ -17,7 +17,7 @@ const PURE: [&str; 13] = [
     "model",
     "node",
     "webui",
-    "plan",
+    "controllers",
     "admission",
     "render",
     "report",

@@ -11,9 +11,9 @@ use std::{
     path::PathBuf,
 };
 
+use controllers::{Pool, Timing};
 use kinds::{GitReference, NoticeKind, OnFailure, PathDeadline, VerifySpec};
 use model::Cidr;
-use plan::{Pool, Timing};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use state::{ClusterConfig, Ipv6Ranges};

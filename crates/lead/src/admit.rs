@@ -2,11 +2,8 @@
 
 use std::collections::VecDeque;
 
+use controllers::delivery::{freeze, intake, intake::Candidate};
 use model::{ObjectError, Problem, Timestamp};
-use plan::delivery::{
-    freeze,
-    intake::{self, Candidate},
-};
 use state::{Command, Outcome, Refusal, View};
 
 /// Most times that the parts of a commit are written again, because one of its objects changed

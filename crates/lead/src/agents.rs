@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use controllers::survivors::{SettledView, Survivors};
 use imbl::OrdMap;
 use model::{
     NodeName, Revision,
     session::{Hello, Survivor, ToServer},
 };
-use plan::survivors::{SettledView, Survivors};
 
 use super::contacts::Contacts;
 

@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
+use controllers::cluster::{roster, roster::Contact};
 use imbl::OrdMap;
 use model::{
     Clocks, NodeName, Revision, Timestamp,
     fencing::{Lease, LeaseAck, WITNESS_SILENCE_SECONDS, majority},
     session::ToAgent,
 };
-use plan::cluster::roster::{self, Contact};
 use state::View;
 
 /// The gap that breaks a contact: the node may have confirmed to others that it has no leader.

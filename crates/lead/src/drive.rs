@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use k8s_openapi::api::core::v1::Node;
-use model::{ClockWatch, Clocks, GroupKind, NodeName, Timestamp};
-use plan::{
+use controllers::{
     Agenda, Inputs, Pool, Proposal, Timing,
     cluster::roster::Witnesses,
     survivors::{SettledView, Survivors},
 };
+use k8s_openapi::api::core::v1::Node;
+use model::{ClockWatch, Clocks, GroupKind, NodeName, Timestamp};
 use state::{Command, Outcome, Quota, Refusal, View};
 
 use super::{agents::Agents, oversized::OversizedPlans};

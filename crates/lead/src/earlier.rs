@@ -1,7 +1,7 @@
 //! What a new cluster takes over from an earlier one: from its State, or from its status branch.
 
+use controllers::{delivery::recall::PreviousCluster, survivors::Patience};
 use model::{RequestId, Timestamp};
-use plan::{delivery::recall::PreviousCluster, survivors::Patience};
 use state::{Entry, Outcome, Refusal, State, View};
 
 /// State for a new cluster that goes on from `view`, which awaits the nodes of the earlier cluster
@@ -15,7 +15,7 @@ pub fn resumed(
     return_seconds: i64,
 ) -> (State, Vec<Refusal>) {
     let mut state = State::resumed(view, &format!("{cluster:016x}"), now);
-    let commands = plan::resume::prepare(state.view(), Patience::new(now, return_seconds));
+    let commands = controllers::resume::prepare(state.view(), Patience::new(now, return_seconds));
     let outcomes = state.apply(Entry::new(request, now, commands));
     let refused = outcomes.into_iter().filter_map(|outcome| match outcome {
         Outcome::Refused(refusal) => Some(refusal),

@@ -1,7 +1,7 @@
 //! Packs commands into log entries by their size.
 
+use controllers::{ENTRY_COMMANDS_MAX, chunks_by_bytes, oversized};
 use model::NodeName;
-use plan::{ENTRY_COMMANDS_MAX, chunks_by_bytes, oversized};
 use state::{Command, ENTRY_BYTES_MAX, NewEvent, Op, PodReport};
 
 /// Most bytes of the commands of one entry; the rest is for its version, id and time.

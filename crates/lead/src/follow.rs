@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use controllers::delivery::{freeze, intake::is_news, source_order, source_policy, units};
 use kinds::{GitSource, GitSourceSpec};
 use model::{CommitId, Object, Timestamp};
-use plan::delivery::{freeze, intake::is_news, source_order, source_policy, units};
 use state::View;
 
 use super::pause::Pause;

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
+use controllers::delivery::{drift, rollback, units};
 use model::{CommitName, Key, Timestamp};
-use plan::delivery::{drift, rollback, units};
 use state::View;
 
 use super::pause::Pause;

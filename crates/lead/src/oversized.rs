@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use controllers::{Proposal, oversized::OversizedStep};
 use model::{Clocks, Key};
-use plan::{Proposal, oversized::OversizedStep};
 use state::View;
 
 use super::entries::{COMMANDS_BYTES_MAX, command_bytes};

@@ -5,9 +5,9 @@ use std::{
     num::NonZero,
 };
 
+use controllers::Hearer;
 use kinds::CommitState;
 use model::{CommitId, CommitName, Revision, Timestamp};
-use plan::Hearer;
 use report::Burst;
 use state::{Command, View};
 
@@ -218,7 +218,7 @@ impl Publisher {
             Step::NoticesAhead(view) | Step::Notices(view) => {
                 let fresh = view.due_notes().filter(|(id, _)| !self.with_notices.contains(id));
                 let notes: Vec<(u64, CommitName)> = fresh.map(|(id, c)| (id, c.clone())).collect();
-                let commands = plan::notices(view, &self.receivers, &notes, now);
+                let commands = controllers::notices(view, &self.receivers, &notes, now);
                 (!commands.is_empty()).then_some(PublishWork::Notify(commands))
             }
             Step::Begin(view) | Step::Branch(view) => (self.has_branch

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use controllers::delivery::{units, unpushed, unpushed::PendingPush};
 use model::{CommitId, Timestamp};
-use plan::delivery::{
-    units,
-    unpushed::{self, PendingPush},
-};
 use state::View;
 
 use super::retry::Retry;

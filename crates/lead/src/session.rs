@@ -1,13 +1,13 @@
 //! The session of one agent, on the leader's side.
 
-use model::{
-    NodeName, Timestamp,
-    session::{AssignmentUpdate, Hello, LATER_MESSAGES, ToAgent, ToServer, Welcome},
-};
-use plan::{
+use controllers::{
     cluster::{agent_reports, assign::SentState, server_node},
     resume,
     survivors::{Homecoming, Next},
+};
+use model::{
+    NodeName, Timestamp,
+    session::{AssignmentUpdate, Hello, LATER_MESSAGES, ToAgent, ToServer, Welcome},
 };
 use state::{Command, View};
 

@@ -5,13 +5,13 @@ use std::{
     sync::Arc,
 };
 
+use controllers::delivery::{
+    intake::is_news,
+    source_policy, units,
+    units::{Tip, TipOutcome},
+};
 use kinds::{CommitState, GitSource};
 use model::{CommitId, Key, ObjectError, Problem, Timestamp};
-use plan::delivery::{
-    intake::is_news,
-    source_policy,
-    units::{self, Tip, TipOutcome},
-};
 use state::{Command, View};
 
 /// The next work for a tip.

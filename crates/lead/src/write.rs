@@ -6,9 +6,9 @@
 //! (docs/adr/0021-writes-become-commits.md). An operational write that the branch cannot take now
 //! is applied first and pushed later (docs/adr/0075-unpushed-commits.md).
 
+use controllers::delivery::{freeze, unpushed};
 use kinds::{Commit, CommitState, GitSource};
 use model::{CommitFailure, CommitId, Problem};
-use plan::delivery::{freeze, unpushed};
 use state::{MAIN_SOURCE, View};
 
 /// Most pushes of one commit: each further one means that another push came between the fetch and

@@ -3,8 +3,8 @@
 //! In: a pod and a [`View`] (or a [`Cluster`] from a View, to place many pods together). Out: the
 //! name of a node, or the reason ([`Why`]) in Kubernetes' words; for a pod that fits nowhere, the
 //! [`Room`] that the eviction of pods with lower priority would make; for a running pod, a node
-//! that would spread the load more evenly. `plan::cluster` calls; nothing here writes, evicts, or
-//! reads a clock. The same View and pod give the same node.
+//! that would spread the load more evenly. `controllers::cluster` calls; nothing here writes,
+//! evicts, or reads a clock. The same View and pod give the same node.
 
 pub mod claim_data;
 mod cluster;

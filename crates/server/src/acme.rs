@@ -1,6 +1,6 @@
 //! Orders certificates from the configured ACME server while this server leads.
 //!
-//! `plan::acme` finds the certificates that are due and stores the results; nodes answer the
+//! `controllers::acme` finds the certificates that are due and stores the results; nodes answer the
 //! challenges of the ACME server (RFC 8555, HTTP-01). Orders are rare, so one runs at a time.
 
 use std::{
@@ -14,6 +14,7 @@ use std::{
 use axum::body::Bytes;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use config::AcmeConfig;
+use controllers::{acme, acme::CertificateOrder};
 use hyper::{Request, Uri, header};
 use instant_acme::{
     Account, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType,
@@ -22,7 +23,6 @@ use instant_acme::{
 };
 use model::{Revision, Timestamp};
 use pki::{ExternalClient, TrustAnchors};
-use plan::acme::{self, CertificateOrder};
 use state::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

@@ -8,19 +8,18 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use api::{Catalog, ResourceList};
 use axum::http::Method;
+use controllers::{
+    autoscaler::escaped,
+    cluster::{
+        extension_auth, extension_auth::ClientTrust, extension_status, extension_status::Outage,
+    },
+};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use k8s_openapi::{
     api::core::v1::Namespace, kube_aggregator::pkg::apis::apiregistration::v1::APIService,
 };
 use kinds::ExtensionServer;
 use model::GroupKind;
-use plan::{
-    autoscaler::escaped,
-    cluster::{
-        extension_auth::{self, ClientTrust},
-        extension_status::{self, Outage},
-    },
-};
 use smol_str::SmolStr;
 use state::{Command, View};
 use tokio::{

@@ -2,19 +2,23 @@
 //! this server leads.
 //!
 //! In: the CPU and memory use of nodes, as `kubectl top` shows it, and the metrics of adapters
-//! or of the Prometheus that the configuration names. Out: the commands of `plan::autoscaler`. Only
-//! the leader remembers earlier metrics: a new leader starts with the present ones.
+//! or of the Prometheus that the configuration names. Out: the commands of
+//! `controllers::autoscaler`. Only the leader remembers earlier metrics: a new leader starts with
+//! the present ones.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api::Failure;
 use axum::body::Bytes;
+use controllers::{
+    autoscaler,
+    autoscaler::{Figures, Memories, Series},
+};
 use futures_util::{StreamExt, stream};
 use hyper::{Method, Request, Uri, header};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use model::{GroupKind, Quantity};
 use pki::AskLimits;
-use plan::autoscaler::{self, Figures, Memories, Series};
 use serde::Deserialize;
 use serde_json::Value;
 use state::{Outcome, View};

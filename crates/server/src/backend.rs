@@ -14,6 +14,10 @@ use axum::{
     body::{Body, Bytes},
     http::{HeaderMap, Request, Response, StatusCode, Uri},
 };
+use controllers::{
+    cluster::{mirror_pod, mirror_pod::Process, rebalance::rebalance, server_node},
+    delivery::approval::approval,
+};
 use futures_util::{FutureExt, future::BoxFuture};
 use git::{Message, Mirror, hook::HookMessage};
 use k8s_openapi::api::{
@@ -22,14 +26,6 @@ use k8s_openapi::api::{
 };
 use kinds::Commit;
 use model::{CommitId, CommitName, Key, NodeName, Object, Timestamp};
-use plan::{
-    cluster::{
-        mirror_pod::{self, Process},
-        rebalance::rebalance,
-        server_node,
-    },
-    delivery::approval::approval,
-};
 use raft::{FSYNC_BUCKETS_SECONDS, FsyncTimes, ProposeError, ReadError};
 use report::{
     BranchLine, LogFacts, MoveLine, NodeVerdict, ObstacleLine, PlanReport, RebalanceReport, Sample,

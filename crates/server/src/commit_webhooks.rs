@@ -8,13 +8,13 @@ use admission::{
     webhooks::{Veto, concerns},
 };
 use api::webhooks::{Review, mutate, validate};
+use controllers::delivery::intake::{Candidate, GIT_WRITER, differs};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
     ValidatingWebhookConfiguration,
 };
 use model::{Key, Object, Problem, RequestId};
-use plan::delivery::intake::{Candidate, GIT_WRITER, differs};
 use state::{Command, DesiredObject, Entry, Expect, Op, Origin, Part, State, View};
 
 use super::{import_error::Error, webhooks::Caller};

@@ -14,16 +14,16 @@ use std::{
 };
 
 use admission::deleted_nodes::is_shut_out;
+use controllers::{
+    cluster::{namesake, namesake::Namesakes},
+    survivors::awaited,
+};
 use lead::{Agents, Reply, Session, SessionWork};
 use model::{
     NodeName,
     session::{Hello, ToAgent, ToServer, Welcome},
 };
 use pki::{Identity, read_frame, write_frame};
-use plan::{
-    cluster::namesake::{self, Namesakes},
-    survivors::awaited,
-};
 use raft::{ProposeError, Role};
 use report::Sample;
 use state::{Outcome, Refusal};

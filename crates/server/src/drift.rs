@@ -6,8 +6,8 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use controllers::delivery::drift;
 use model::Key;
-use plan::delivery::drift;
 
 use super::{clock, import::Importer};
 use crate::{

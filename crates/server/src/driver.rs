@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
+use controllers::cluster::{agent_reports::answering, server_node};
 use lead::{Agents, Driver, DriverConfig, ServerFacts};
 use model::ClockWatch;
-use plan::cluster::{agent_reports::answering, server_node};
 use raft::{Member, ProposeError};
 use state::View;
 use tokio::sync::watch;

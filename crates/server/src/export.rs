@@ -16,10 +16,10 @@ use std::{
 };
 
 use config::SourceConfig;
+use controllers::{Hearer, delivery::status_push};
 use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
 use lead::{PublishPolicy, PublishWork, StatusScope, status_commit};
 use model::CommitId;
-use plan::{Hearer, delivery::status_push};
 use state::{Command, View};
 use tokio_util::sync::CancellationToken;
 

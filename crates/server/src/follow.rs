@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use controllers::delivery::{unpushed, unpushed::PendingPush};
 use lead::{FollowWork, Follower, Keeper, Pusher};
-use plan::delivery::unpushed::{self, PendingPush};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -1,8 +1,8 @@
 //! The commits of a mirror, for the decision which volumes a revert brings back.
 
+use controllers::storage::restoration::History;
 use git::Reader;
 use model::CommitId;
-use plan::storage::restoration::History;
 
 /// The history of the repository that a reader reads.
 pub(super) struct MirrorHistory<'a>(pub(super) &'a Reader);

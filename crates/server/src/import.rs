@@ -9,12 +9,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
-use git::{Keys, Mirror, watch::Watch};
-use kinds::{Commit, GitSourceSpec};
-use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
-use model::{CommitId, CommitName, Problem, Timestamp};
-use plan::{
+use controllers::{
     Timing,
     delivery::{
         intake::{Candidate, tell_source},
@@ -23,6 +18,11 @@ use plan::{
     },
     survivors::Patience,
 };
+use futures_util::FutureExt;
+use git::{Keys, Mirror, watch::Watch};
+use kinds::{Commit, GitSourceSpec};
+use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
+use model::{CommitId, CommitName, Problem, Timestamp};
 use sops::Keyring;
 use state::{Command, MAIN_SOURCE, View};
 use tokio::sync::Notify;

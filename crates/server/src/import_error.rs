@@ -1,7 +1,7 @@
 //! The errors of importing commits from a repository, and which of them is worth another attempt.
 
+use controllers::delivery::repository::RepositoryError;
 use model::Problem;
-use plan::delivery::repository::RepositoryError;
 use raft::ProposeError;
 use state::{Outcome, Refusal};
 

@@ -16,12 +16,12 @@ use axum::{
     routing::{get, post},
 };
 use config::{ClusterSettings, SourceConfig};
-use model::NodeName;
-use pki::Leaf;
-use plan::cluster::{
+use controllers::cluster::{
     namesake,
     token::{Role, Token, create, create_for_server, redeem},
 };
+use model::NodeName;
+use pki::Leaf;
 use raft::ProposeError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -323,7 +323,7 @@ impl Joins {
         let certificate = ca.sign(&request.csr, &leaf, issue_at).map_err(|e| malformed(&e))?;
         let outcomes = self.store.forward(vec![command]).await?;
         if let Some(Outcome::Refused(_)) = outcomes.first() {
-            return Err(JoinRefusal::forbidden(plan::cluster::token::TokenError::Used));
+            return Err(JoinRefusal::forbidden(controllers::cluster::token::TokenError::Used));
         }
         let who = match &request.role {
             JoinRole::Node(node) => format!("node {node}"),

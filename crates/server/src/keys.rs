@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use controllers::cluster::rotation::{Rotation, Step};
 use k8s_openapi::{
     ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{Key, Object, Revision, Timestamp};
 use pki::{Ca, KeyFiles, TokenKey, TokenVerifier};
-use plan::cluster::rotation::{Rotation, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{Command, Expect, Op, Part, View};
@@ -260,8 +260,8 @@ fn with_first(first: &str, roots: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use controllers::cluster::rotation::{Machines, NodeProgress, ServerProgress};
     use model::{NodeName, RequestId};
-    use plan::cluster::rotation::{Machines, NodeProgress, ServerProgress};
     use state::{Entry, Outcome, State};
 
     use super::*;

@@ -88,6 +88,7 @@ use axum::Router;
 use config::{
     AuditConfig, AuditLevelConfig, DecryptionConfig, ServerConfig, SourceConfig, WritesConfig,
 };
+use controllers::cluster::server_node::ServerMachine;
 use extension_client::ExtensionClient;
 use follow::SourceImporter;
 use futures_util::future::BoxFuture;
@@ -96,7 +97,6 @@ use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
 use model::{CommitId, text};
 use password_file::PasswordFile;
 use pki::{KeyFiles, TrustAnchors};
-use plan::cluster::server_node::ServerMachine;
 use presence::NodePages;
 use raft::{Node, TlsDial};
 use sops::Keyring;
@@ -237,7 +237,7 @@ impl Server {
         let stop = CancellationToken::new();
         let mut loops = CriticalTasks::default();
         let reports: driver::SharedAgents = Arc::default();
-        let timing = plan::Timing::from(&settings.active().config.timing);
+        let timing = controllers::Timing::from(&settings.active().config.timing);
         let opener = sealed::Opener::new(store.clone(), Arc::new(age_keys(&config.source)?));
         let importer = import::Importer::new(
             store.clone(),

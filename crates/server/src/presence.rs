@@ -1,6 +1,6 @@
-//! Maintains the node of this server (`plan::cluster::server_node`) and the pods of mainstay's
-//! parts (`plan::cluster::mirror_pod`). Each server writes its own node; the leader writes the pods
-//! and removes the nodes of former servers.
+//! Maintains the node of this server (`controllers::cluster::server_node`) and the pods of
+//! mainstay's parts (`controllers::cluster::mirror_pod`). Each server writes its own node; the
+//! leader writes the pods and removes the nodes of former servers.
 
 use std::{
     collections::BTreeSet,
@@ -10,12 +10,9 @@ use std::{
 
 use api::Failure;
 use axum::{Router, extract::Request, response::Response};
+use controllers::cluster::{mirror_pod, server_node, server_node::ServerMachine};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use plan::cluster::{
-    mirror_pod,
-    server_node::{self, ServerMachine},
-};
 use state::Command;
 use tokio_util::sync::CancellationToken;
 

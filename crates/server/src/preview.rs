@@ -10,16 +10,12 @@ use std::{
     time::Duration,
 };
 
-use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
-use model::{CommitId, Key, Problem, Timestamp};
-use plan::{
-    delivery::{
-        freeze,
-        intake::{self, Candidate},
-        vet,
-    },
+use controllers::{
+    delivery::{freeze, intake, intake::Candidate, vet},
     forecast,
 };
+use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
+use model::{CommitId, Key, Problem, Timestamp};
 use report::{ObjectLine, PlacedPods, PlanReport, UnplacedPods};
 use state::View;
 use tokio::sync::Notify;
@@ -102,14 +98,14 @@ pub(super) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     let mut wanted = std::mem::take(&mut candidate.wanted);
     wanted.retain(|desired| !candidate.skips(desired));
     let commit = Some(candidate.commit.to_string());
-    let restored = plan::storage::restoration::claims(view, &candidate);
+    let restored = controllers::storage::restoration::claims(view, &candidate);
     let Candidate { problems, mut warnings, deletes, held, .. } = candidate;
     warnings
         .extend(held.map(|hold| Problem { message: freeze::words(&hold), ..Problem::default() }));
     if !problems.is_empty() {
         return PlanReport { commit, problems, warnings, ..PlanReport::default() };
     }
-    let clashes = plan::clashes(view, &wanted, &deletes);
+    let clashes = controllers::clashes(view, &wanted, &deletes);
     // Without a cache, as after a restart, a candidate also lists the objects that it leaves alone.
     wanted.retain(|d| kinds::order(&d.object).hook.is_some() || intake::differs(view, d));
     let mut plan = report::diff(view, &wanted, &deletes);

@@ -2,17 +2,18 @@
 
 use std::sync::{Arc, Mutex};
 
-use git::{Keys, Reader};
-use kinds::{CommitSpec, GitSourceSpec, VerifyMode};
-use model::{CommitId, Problem, Signature, Timestamp};
-use plan::{
+use controllers::{
     delivery::{
-        approval,
-        intake::{self, Candidate, Facts},
-        signatures::{self, Descent},
+        approval, intake,
+        intake::{Candidate, Facts},
+        signatures,
+        signatures::Descent,
     },
     storage::restoration::History,
 };
+use git::{Keys, Reader};
+use kinds::{CommitSpec, GitSourceSpec, VerifyMode};
+use model::{CommitId, Problem, Signature, Timestamp};
 use state::View;
 
 use crate::{history::MirrorHistory, import_error::Error, rendered_commit::RenderedCommit};
@@ -139,7 +140,7 @@ pub(super) fn candidate(
     let manifests = known.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
-    plan::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
+    controllers::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
     if is_approved {
         let problem = inherited_deletion(reader, view, &candidate, approver)?;
         candidate.problems.extend(problem);

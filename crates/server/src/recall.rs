@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use controllers::delivery::recall::PreviousCluster;
 use git::{Limits, Mirror, STATUS_BRANCH};
-use plan::delivery::recall::PreviousCluster;
 
 /// Seconds that fetching the branch may take.
 const FETCH_SECONDS_MAX: u64 = 60;

@@ -381,10 +381,10 @@ fn rendered(
 pub(super) mod tests {
     use std::{fs, path::Path, process::Command as Process};
 
+    use controllers::delivery::intake::{Candidate, admit};
     use git::{Auth, Reference, Remote};
     use kinds::GitSourceSpec;
     use model::{RequestId, Timestamp};
-    use plan::delivery::intake::{Candidate, admit};
     use state::{ClusterConfig, Command, Entry, MAIN_SOURCE, Op, Outcome, State};
 
     use super::*;

@@ -5,14 +5,14 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use git::{Message, Mirror, Person};
-use kinds::GitSourceSpec;
-use model::{CommitId, FileChanges, Key};
-use plan::delivery::{
+use controllers::delivery::{
     repository::{GitCommit, Repository, RepositoryError},
     rollback::Rollback,
     unpushed,
 };
+use git::{Message, Mirror, Person};
+use kinds::GitSourceSpec;
+use model::{CommitId, FileChanges, Key};
 use render::{Manifests, edit::Edit};
 use sops::Keyring;
 use state::{Quota, View};

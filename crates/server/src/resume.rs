@@ -7,8 +7,8 @@
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use config::ServerConfig;
+use controllers::Timing;
 use model::RequestId;
-use plan::Timing;
 use raft::{Node, TcpDial};
 use state::View;
 
@@ -134,11 +134,9 @@ fn moving(path: &Path, cause: std::io::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::core::v1::ConfigMap;
-    use model::Timestamp;
-    use model::{Key, Object, Revision};
+    use model::{Key, Object, Revision, Timestamp};
     use serde_json::json;
-    use state::{ClusterConfig, Command, Expect, Op, Part};
-    use state::{Entry, Outcome, State};
+    use state::{ClusterConfig, Command, Entry, Expect, Op, Outcome, Part, State};
     use tokio::sync::watch;
 
     use super::*;

@@ -11,10 +11,10 @@ use admission::{
     webhooks::{Veto, concerns, is_heard},
 };
 use api::webhooks::{mutate, validate};
+use controllers::Proposal;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use lead::Driver;
 use model::{Key, Object};
-use plan::Proposal;
 use state::{Command, Expect, NewEvent, Op, View};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 

@@ -1,17 +1,17 @@
 //! Rollbacks: automatic ones after a failed rollout, and those that a person asks for.
-//! [`plan::delivery::rollback`] builds them; here they are checked, committed and applied.
+//! [`controllers::delivery::rollback`] builds them; here they are checked, committed and applied.
 
 use std::time::Duration;
 
 use api::{CommitFailure, RollbackRequest, talk::RollbackReport};
+use controllers::delivery::{
+    failure, rollback,
+    rollback::{RevertError, Rollback},
+    rollback_preview, unpushed,
+};
 use kinds::UnpushedCommit;
 use lead::{Verdict, WriteKind};
 use model::{CommitId, CommitName, Problem};
-use plan::delivery::{
-    failure,
-    rollback::{self, RevertError, Rollback},
-    rollback_preview, unpushed,
-};
 use report::PlanReport;
 use state::{MAIN_SOURCE, View};
 

@@ -1,5 +1,5 @@
 //! Replaces the keys of the cluster: the leader begins the steps, and every server takes them from
-//! State (`renew`). `plan::cluster::rotation` decides when a step may begin.
+//! State (`renew`). `controllers::cluster::rotation` decides when a step may begin.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +14,12 @@ use axum::{
     http::StatusCode,
     routing::{get, post},
 };
+use controllers::cluster::rotation::{
+    Machines, NodeProgress, Rotation, ServerProgress, Step, hindrances,
+};
 use futures_util::future::join_all;
 use model::{NodeName, Revision, Timestamp};
 use pki::{AskLimits, Identity, Validity, root_hashes};
-use plan::cluster::rotation::{Machines, NodeProgress, Rotation, ServerProgress, Step, hindrances};
 use report::{KeysReport, ReplacementReport};
 use serde::{Deserialize, Serialize};
 use state::Outcome;

@@ -1,12 +1,15 @@
 //! Signs the approved certificate requests of the API.
 //!
-//! Every server has the key of the CA, and the leader signs. `plan::cluster::signing` decides which
-//! requests are signed.
+//! Every server has the key of the CA, and the leader signs. `controllers::cluster::signing`
+//! decides which requests are signed.
 
 use std::{sync::Arc, time::Duration};
 
+use controllers::cluster::{
+    signing,
+    signing::{Grant, Order},
+};
 use pki::{Ca, Terms, Usage};
-use plan::cluster::signing::{self, Grant, Order};
 use state::{Command, View};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

@@ -7,11 +7,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use controllers::delivery::{intake::tell_source, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::{GitReference, GitSource, GitSourceSpec};
 use model::{Key, text};
-use plan::delivery::{intake::tell_source, source_policy};
 use state::View;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;

@@ -9,15 +9,17 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use controllers::delivery::{
+    intake::is_news,
+    units,
+    units::{Folder, Tip},
+    unpushed,
+    unpushed::PendingPush,
+};
 use git::{At, FolderId, Reader};
 use kinds::{GitSource, GitSourceSpec};
 use lead::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key, Problem};
-use plan::delivery::{
-    intake::is_news,
-    units::{self, Folder, Tip},
-    unpushed::{self, PendingPush},
-};
 use render::{Ignore, Layout};
 use state::View;
 use tokio::task::JoinSet;

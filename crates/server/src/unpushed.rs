@@ -1,16 +1,13 @@
 //! Runs commits before they are on the branch, pushes them, and rebases them when the branch moves
-//! (docs/adr/0075-unpushed-commits.md). [`plan::delivery::unpushed`] decides; leader only.
+//! (docs/adr/0075-unpushed-commits.md). [`controllers::delivery::unpushed`] decides; leader only.
 
 use std::time::Duration;
 
+use controllers::delivery::{intake, intake::Candidate, unpushed, unpushed::PendingPush};
 use git::Delivery;
 use kinds::UnpushedCommits;
 use lead::Verdict;
 use model::{CommitId, Problem};
-use plan::delivery::{
-    intake::{self, Candidate},
-    unpushed::{self, PendingPush},
-};
 use state::{Command, Refusal, View};
 
 use super::{

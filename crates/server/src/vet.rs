@@ -1,14 +1,11 @@
 //! Checks files without a cluster: as a commit, against an empty State.
 
 use config::NetworkConfig;
+use controllers::delivery::{intake, intake::admit, vet};
 use git::{Bases, Desk};
 use kinds::GitSourceSpec;
 use lead::problems_of;
 use model::{CommitId, Object, Problem, RequestId, Timestamp};
-use plan::delivery::{
-    intake::{self, admit},
-    vet,
-};
 use sops::Keyring;
 use state::{Command, Entry, Expect, MAIN_SOURCE, Op, Part, State};
 
@@ -48,7 +45,7 @@ pub fn judge(
     let view = state.state.view().clone();
     let found = candidate(&desk.reader()?, &known, &view, source, trust, &Scope::Plan)?;
     let mut problems = found.problems.clone();
-    let clashes = plan::clashes(&view, &found.wanted, &[]);
+    let clashes = controllers::clashes(&view, &found.wanted, &[]);
     let mut predictions = Vec::new();
     if problems.is_empty() {
         predictions = vet::warnings(&view, &found.wanted, now);

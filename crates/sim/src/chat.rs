@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use controllers::Hearer;
 use kinds::{Commit, CommitState, NoticeKind};
 use lead::NoticeWork;
 use model::CommitName;
-use plan::Hearer;
 use state::{Command, MAIN_SOURCE, Notice, View};
 
 use super::{defect::Defect, world::World};

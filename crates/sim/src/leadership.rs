@@ -2,16 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use controllers::{
+    Hearer,
+    delivery::{source_policy::guests, unpushed::PendingPush},
+};
 use kinds::GitSourceSpec;
 use lead::{
     Agents, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork, Publisher,
     Pusher, Session,
 };
 use model::{ClockWatch, Clocks, NodeName, Timestamp};
-use plan::{
-    Hearer,
-    delivery::{source_policy::guests, unpushed::PendingPush},
-};
 use state::{MAIN_SOURCE, View};
 
 /// The work for a source.

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use model::{CommitId, FileChanges, FileSource, Key};
-use plan::delivery::{
+use controllers::delivery::{
     intake,
     repository::{GitCommit, Repository, RepositoryError},
 };
+use model::{CommitId, FileChanges, FileSource, Key};
 use render::{
     Files, Layout, Manifests, MemoryFiles,
     edit::{self, Edit, Rewritten},

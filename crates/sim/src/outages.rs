@@ -6,13 +6,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use controllers::Proposal;
 use k8s_openapi::api::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
     core::v1::{Pod, ReplicationController},
 };
 use kinds::{Commit, CommitState};
 use model::{Key, Object, Revision, Timestamp};
-use plan::Proposal;
 use state::View;
 
 use super::machine::Machine;
@@ -112,7 +112,8 @@ impl Outage {
         let workload = view.object(&self.key).filter(|o| o.uid() == uid && wants_pods(o));
         let Some(workload) = workload else { return false };
         let pods = report::pods_of(view, workload);
-        let is_ready = pods.iter().filter_map(|pod| pod.view::<Pod>()).any(plan::pods::is_ready);
+        let is_ready =
+            pods.iter().filter_map(|pod| pod.view::<Pod>()).any(controllers::pods::is_ready);
         let runs =
             |pod: &&Object| machines.iter().flat_map(|m| m.uids()).any(|u| u == (pod.uid(), true));
         // Nobody can know what runs under a container runtime that hangs.
@@ -158,7 +159,7 @@ fn wants_pods(object: &Object) -> bool {
         || object
             .view::<DaemonSet>()
             .is_some_and(|set| set.status.as_ref().is_some_and(|s| s.desired_number_scheduled > 0))
-        || object.view::<Pod>().is_some_and(|pod| !plan::pods::is_over(pod))
+        || object.view::<Pod>().is_some_and(|pod| !controllers::pods::is_over(pod))
 }
 
 /// For [`Defect::UnseenOutage`](super::Defect::UnseenOutage): whether a proposal changes a healthy

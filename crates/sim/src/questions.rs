@@ -118,7 +118,7 @@ impl Stage {
             let spec = pod.spec.clone().unwrap_or_default();
             let node = spec.node_name.unwrap_or_else(|| "-".to_owned());
             let image = spec.containers.first().and_then(|c| c.image.clone()).unwrap_or_default();
-            let ready = if plan::pods::is_ready(pod) { "ready" } else { "not ready" };
+            let ready = if controllers::pods::is_ready(pod) { "ready" } else { "not ready" };
             let state = if object.is_terminating() { "Terminating".to_owned() } else { state };
             let message = if message.is_empty() { message } else { format!(": {message}") };
             let name = names.of(&object.key().name);

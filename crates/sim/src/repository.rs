@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use kinds::CommitSpec;
-use lead::StatusCommit;
-use model::{CommitId, Timestamp, fnv1a, fnv1a_from};
-use plan::{
+use controllers::{
     delivery::{intake::Facts, purpose::REVERT_TRAILER},
     storage::restoration::History,
 };
+use kinds::CommitSpec;
+use lead::StatusCommit;
+use model::{CommitId, Timestamp, fnv1a, fnv1a_from};
 
 use super::defect::Defect;
 

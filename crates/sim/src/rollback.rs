@@ -3,16 +3,18 @@
 
 use std::time::Duration;
 
+use controllers::delivery::{
+    failure, intake,
+    intake::Candidate,
+    repository::Repository as _,
+    rollback,
+    rollback::{RevertError, Rollback},
+    unpushed,
+    unpushed::PendingPush,
+};
 use kinds::UnpushedCommits;
 use lead::Verdict;
 use model::{CommitId, CommitName, Problem};
-use plan::delivery::{
-    failure,
-    intake::{self, Candidate},
-    repository::Repository as _,
-    rollback::{self, RevertError, Rollback},
-    unpushed::{self, PendingPush},
-};
 use state::{Command, View};
 
 use super::{

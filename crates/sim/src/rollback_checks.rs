@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use controllers::delivery::{purpose::REVERT_TRAILER, rollback::Rollback};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use lead::Verdict;
 use model::{CommitId, CommitName, Object};
-use plan::delivery::{purpose::REVERT_TRAILER, rollback::Rollback};
 use state::{Change, View};
 
 use super::{claim_data::Fate, world::World};

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use controllers::delivery::{intake::is_news, rollback, source_order::waits_for, unpushed};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::{Commit, CommitState, GitSource, RolloutState};
 use lead::ServerFacts;
 use model::{CommitId, CommitName, Key, Revision};
-use plan::delivery::{intake::is_news, rollback, source_order::waits_for, unpushed};
 use state::{MAIN_SOURCE, View};
 
 use super::world::World;
@@ -163,7 +163,7 @@ impl World {
             }
             let ready: Vec<(&str, &Key)> = view
                 .pods_on(name)
-                .filter(|o| o.view::<Pod>().is_some_and(plan::pods::is_ready))
+                .filter(|o| o.view::<Pod>().is_some_and(controllers::pods::is_ready))
                 .map(|o| (o.uid(), o.key()))
                 .collect();
             for (uid, key) in ready {

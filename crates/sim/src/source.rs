@@ -2,17 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use controllers::{
+    delivery::{drift, intake, intake::Candidate, recall::PreviousCluster},
+    survivors::Patience,
+};
 use kinds::GitSourceSpec;
 use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
-use plan::{
-    delivery::{
-        drift,
-        intake::{self, Candidate},
-        recall::PreviousCluster,
-    },
-    survivors::Patience,
-};
 use state::{Command, MAIN_SOURCE, View};
 
 use super::{
@@ -254,7 +250,8 @@ impl World {
         let tree = self.repository.get(commit)?.tree.clone();
         let (found, _) = self.render(&tree, &spec.path);
         let mut candidate = intake::candidate(view, &spec, facts, &found, None, Vec::new());
-        let Ok(()) = plan::storage::restoration::note(view, &mut candidate, &self.repository);
+        let Ok(()) =
+            controllers::storage::restoration::note(view, &mut candidate, &self.repository);
         Some(candidate)
     }
 }

@@ -5,14 +5,15 @@ use std::{
     sync::Arc,
 };
 
+use controllers::delivery::{
+    intake::is_news,
+    units,
+    units::{Folder, Tip},
+    unpushed,
+};
 use kinds::{GitSource, GitSourceSpec};
 use lead::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key};
-use plan::delivery::{
-    intake::is_news,
-    units::{self, Folder, Tip},
-    unpushed,
-};
 use render::Layout;
 use state::View;
 

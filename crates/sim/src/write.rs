@@ -1,15 +1,15 @@
 //! The leader's work for writes through the API that become commits, and for `mainstay rollback`,
 //! as [`lead`] says.
 
-use kinds::UnpushedCommit;
-use lead::{PushEnd, WriteKind, WriteWork, Writer};
-use model::{CommitFailure, CommitId, Key, Problem};
-use plan::delivery::{
+use controllers::delivery::{
     freeze,
     purpose::{OPERATION_TRAILER, Operation},
     repository::Repository as _,
     rollback, unpushed,
 };
+use kinds::UnpushedCommit;
+use lead::{PushEnd, WriteKind, WriteWork, Writer};
+use model::{CommitFailure, CommitId, Key, Problem};
 use render::edit::{Delta, Edit};
 use serde_json::json;
 use state::{MAIN_SOURCE, View};

@@ -1,7 +1,7 @@
 //! A commit on its way into State, while others write.
 
+use controllers::delivery::intake::Candidate;
 use model::{Object, RequestId};
-use plan::delivery::intake::Candidate;
 use state::{Draft, LOG_VERSION, Refusal};
 
 use super::*;

@@ -2,9 +2,9 @@
 
 use std::num::NonZero;
 
+use controllers::Hearer;
 use kinds::NoticeKind;
 use model::CommitName;
-use plan::Hearer;
 use serde_json::json;
 use state::{Command, OutboxItem};
 use testutil::{Cluster, FIRST, START};

@@ -1,10 +1,10 @@
 //! Sorts writes into those that may share a commit, and limits the order that they set.
 
 use api::WriteRequest;
+use controllers::delivery::purpose::Operation;
 use kinds::{Freeze, HOOK_SCOPE, ORDER_SCOPE};
 use lead::WriteKind;
 use model::Object;
-use plan::delivery::purpose::Operation;
 use serde_json::Value;
 
 /// The operation that a write performs, if it is an operational write. Helm's writes are a part of

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use api::CommitFailure;
+use controllers::delivery::{freeze, unpushed};
 use git::Delivery;
 use kinds::UnpushedCommit;
 use lead::{PushEnd, Verdict, WriteKind, WriteWork, Writer};
 use model::CommitId;
-use plan::delivery::{freeze, unpushed};
 use state::{MAIN_SOURCE, View};
 use tokio::time::{Instant, timeout_at};
 

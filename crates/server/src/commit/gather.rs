@@ -4,14 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{CommitFailure, WriteRequest, adoptable};
+use controllers::delivery::{freeze, intake, intake::Facts, side_effects};
 use git::Message;
 use kinds::{Commit, CommitSpec, Freeze, GitSourceSpec};
 use model::{FileChanges, Key, Object, Problem, Timestamp};
-use plan::delivery::{
-    freeze,
-    intake::{self, Facts},
-    side_effects,
-};
 use render::{
     PathContent,
     edit::{self, Delta, Repository, Rewritten},
@@ -243,7 +239,7 @@ pub(super) fn change(
     };
     let mut now = now.ok_or(CommitFailure::Gone)?.value();
     let delta = Delta::between(before, after);
-    let scaler = plan::autoscaler::of_workload(view, &request.key);
+    let scaler = controllers::autoscaler::of_workload(view, &request.key);
     if let Some(origin) = view.origin(&request.key).filter(|o| o.open || scaler.is_some()) {
         let replicas = &after["spec"]["replicas"];
         let is_in_file = *replicas == now["spec"]["replicas"];
@@ -252,7 +248,7 @@ pub(super) fn change(
             None => is_in_file.then(|| left_open(origin, after)),
             Some(_) if delta.fields() != ["spec.replicas"] => None,
             Some(_) if *replicas == 0 && !is_in_file => None,
-            Some(_) if plan::autoscaler::is_stopped_by_git(view, &request.key) => None,
+            Some(_) if controllers::autoscaler::is_stopped_by_git(view, &request.key) => None,
             Some(scaler) => Some(autoscaled(origin, scaler, replicas)),
         };
         if let Some(problem) = problem {

@@ -1,15 +1,15 @@
 //! The message and the author of a commit that carries out writes.
 
 use api::WriteRequest;
-use git::{Message, Person};
-use model::{Key, Timestamp};
-use plan::{
+use controllers::{
     delivery::{
         failure::ON_FAILURE_TRAILER,
         purpose::{OPERATION_TRAILER, Operation, VIA_TRAILER},
     },
     storage::takes_claims,
 };
+use git::{Message, Person};
+use model::{Key, Timestamp};
 use render::edit;
 
 use super::class;

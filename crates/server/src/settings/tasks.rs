@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use config::Section;
+use controllers::Hearer;
 use futures_util::future::{OptionFuture, join_all};
-use plan::Hearer;
 use supervisor::CriticalTasks;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

@@ -37,8 +37,10 @@ mod size;
 mod tests;
 
 pub use agenda::{Agenda, Proposal};
-pub use delivery::forecast::{Forecast, forecast};
-pub use delivery::notices::{Hearer, notices};
+pub use delivery::{
+    forecast::{Forecast, forecast},
+    notices::{Hearer, notices},
+};
 pub use network::{acme, load_balancer::clashes, pool::Pool};
 pub use size::chunks_by_bytes;
 pub use workloads::autoscaler;

@@ -2,7 +2,7 @@
 //!
 //! The leader knows from its sessions which nodes are silent (`Inputs::last_heard`). State does not
 //! know it, because leases are not written to the log. The resulting conditions and taints are
-//! written once, and `plan::cluster::eviction` evicts pods by the taints.
+//! written once, and `controllers::cluster::eviction` evicts pods by the taints.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,7 +6,7 @@
 //! Each number has at most one pod. The number is part of the pod's name, so a new pod can only be
 //! created when the object of the earlier one is gone. That object is removed when its node has
 //! reported that the pod has stopped, or when the node must have stopped it by itself
-//! (`plan::cluster::eviction`). Source:
+//! (`controllers::cluster::eviction`). Source:
 //! kubernetes.io/docs/concepts/workloads/controllers/statefulset.
 
 use std::collections::{BTreeMap, BTreeSet};

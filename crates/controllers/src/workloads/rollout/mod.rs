@@ -1,7 +1,7 @@
 //! Calculates the next number of pods of each ReplicaSet in a rollout.
 //!
 //! In: the numbers of a Deployment and of its ReplicaSets. Out: new sizes. Called by
-//! `plan::workloads::deployment`. Never here: objects, names or time. Source:
+//! `controllers::workloads::deployment`. Never here: objects, names or time. Source:
 //! kubernetes.io/docs/concepts/workloads/controllers/deployment.
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
