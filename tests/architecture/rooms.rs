@@ -13,7 +13,7 @@ const PURE: [&str; 13] = [
     "cel",
     "health",
     "kinds",
-    "lead",
+    "leader",
     "model",
     "node",
     "webui",

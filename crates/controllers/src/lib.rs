@@ -1,7 +1,7 @@
 //! Controllers compute commands from a View and the time.
 //!
 //! In: a [`View`], the changes since the last round, and [`Inputs`]. Out: a [`Plan`] for each
-//! object that a change affects. `lead::Driver` holds an [`Agenda`]: it asks for a round,
+//! object that a change affects. `leader::Driver` holds an [`Agenda`]: it asks for a round,
 //! and asks again when the commands are applied or when `wake_at` has come.
 //!
 //! A controller names the objects that a change affects and plans one object at a time, so that the

@@ -18,7 +18,7 @@ use controllers::{
     cluster::{namesake, namesake::Namesakes},
     survivors::awaited,
 };
-use lead::{Agents, Reply, Session, SessionWork};
+use leader::{Agents, Reply, Session, SessionWork};
 use model::{
     NodeName,
     session::{Hello, ToAgent, ToServer, Welcome},
@@ -226,7 +226,7 @@ impl Dispatch {
             return Err(Error::Protocol(NO_CERTIFICATE.into()));
         }
         let session = Session::new(&hello, &view, self.return_seconds);
-        match self.store.propose(lead::greeting(&view, hello)).await?.pop() {
+        match self.store.propose(leader::greeting(&view, hello)).await?.pop() {
             Some(Outcome::Refused(refusal)) => Err(Error::Hello(refusal)),
             _ => Ok(session),
         }
@@ -368,7 +368,7 @@ impl Dispatch {
     fn welcome(&self, keys: &mut watch::Receiver<Arc<Keys>>) -> ToAgent {
         let servers = self.store.members().into_iter().map(|member| member.address).collect();
         let roots = keys.borrow_and_update().roots.clone();
-        ToAgent::Welcome(Welcome { roots, ..lead::welcome(&self.store.view(), servers) })
+        ToAgent::Welcome(Welcome { roots, ..leader::welcome(&self.store.view(), servers) })
     }
 
     /// Forgets the survivors of a node, on which the cluster has decided.
@@ -384,7 +384,7 @@ impl Dispatch {
     fn may_give_leases(&self) -> bool {
         let voters = self.store.members().into_iter().filter(|member| member.voter);
         let voters: Vec<u64> = voters.map(|member| member.id).collect();
-        lead::may_give_leases(&voters, self.store.id(), &self.store.node().answered())
+        leader::may_give_leases(&voters, self.store.id(), &self.store.node().answered())
     }
 
     async fn hear(
@@ -396,13 +396,13 @@ impl Dispatch {
         if let ToServer::Survivors(pods) = &message {
             tracing::info!(event = "survivors", %node, pods = pods.len());
         }
-        let replaced = lead::replaced_pods(&self.store.view(), node, &message);
+        let replaced = leader::replaced_pods(&self.store.view(), node, &message);
         if !replaced.is_empty() {
             self.store.propose(replaced).await?;
         }
         let uptime = clock::both().uptime;
         self.agents.send_if_modified(|agents| agents.hear(node, &message, uptime));
-        let reply = lead::reply(&self.store.view(), &self.agents.borrow(), node, message);
+        let reply = leader::reply(&self.store.view(), &self.agents.borrow(), node, message);
         match reply {
             Reply::Nothing => {}
             // Without answers, the agent soon looks for another leader.
@@ -411,7 +411,9 @@ impl Dispatch {
                 let sent = answers.send(answer).await;
                 sent.map_err(|_| std::io::Error::from(std::io::ErrorKind::BrokenPipe))?;
             }
-            Reply::Propose(command) => drop(self.store.propose(lead::split_report(command)).await?),
+            Reply::Propose(command) => {
+                drop(self.store.propose(leader::split_report(command)).await?)
+            }
             Reply::End(why) => return Err(Error::Protocol(why.to_owned())),
         }
         Ok(())

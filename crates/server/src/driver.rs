@@ -10,7 +10,7 @@ use std::{
 };
 
 use controllers::cluster::{agent_reports::answering, server_node};
-use lead::{Agents, Driver, DriverConfig, ServerFacts};
+use leader::{Agents, Driver, DriverConfig, ServerFacts};
 use model::ClockWatch;
 use raft::{Member, ProposeError};
 use state::View;
@@ -130,7 +130,7 @@ async fn lead(
             Ok(outcomes) => {
                 for refused in driver.ended(&planned, &outcomes, clock::now()) {
                     stats.refusals.fetch_add(1, Ordering::Relaxed);
-                    let lead::PlanRefusal { proposal, command, refusal } = refused;
+                    let leader::PlanRefusal { proposal, command, refusal } = refused;
                     let (controller, key) = (proposal.controller, &proposal.key);
                     tracing::debug!(event = "refused", controller, %key, %refusal, ?command);
                 }

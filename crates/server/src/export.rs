@@ -18,7 +18,7 @@ use std::{
 use config::SourceConfig;
 use controllers::{Hearer, delivery::status_push};
 use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
-use lead::{PublishPolicy, PublishWork, StatusScope, status_commit};
+use leader::{PublishPolicy, PublishWork, StatusScope, status_commit};
 use model::CommitId;
 use state::{Command, View};
 use tokio_util::sync::CancellationToken;
@@ -92,7 +92,7 @@ impl Exporter {
     /// Writes what is due whenever this server leads, until `stop`.
     pub(super) async fn run(self, stop: CancellationToken) {
         let (mut views, mut roles) = (self.store.views(), self.store.roles());
-        let begin = || lead::Publisher::new(self.receivers.clone()).with_policy(self.policy);
+        let begin = || leader::Publisher::new(self.receivers.clone()).with_policy(self.policy);
         let mut publisher = begin();
         let mut count_at = 1;
         while !stop.is_cancelled() {

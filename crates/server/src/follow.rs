@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use controllers::delivery::{unpushed, unpushed::PendingPush};
-use lead::{FollowWork, Follower, Keeper, Pusher};
+use leader::{FollowWork, Follower, Keeper, Pusher};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

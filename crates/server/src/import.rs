@@ -21,7 +21,7 @@ use controllers::{
 use futures_util::FutureExt;
 use git::{Keys, Mirror, watch::Watch};
 use kinds::{Commit, GitSourceSpec};
-use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
+use leader::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
 use model::{CommitId, CommitName, Problem, Timestamp};
 use sops::Keyring;
 use state::{Command, MAIN_SOURCE, View};
@@ -302,7 +302,7 @@ impl Importer {
         self.confirm_pushed(&fetched.tip).await?;
         let view = self.store.view();
         let (source, relation) = (&self.name, fetched.relation);
-        match lead::tip(&view, (source, &self.spec), &fetched.tip, clock::now()) {
+        match leader::tip(&view, (source, &self.spec), &fetched.tip, clock::now()) {
             Tip::Known => {}
             Tip::Waits(why) => tracing::info!(event = "commit waits", source, why),
             Tip::New => {

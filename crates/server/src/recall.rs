@@ -16,7 +16,7 @@ pub(super) fn recalled(mirror: &Mirror) -> git::Result<PreviousCluster> {
     let Some(tip) = mirror.branch(STATUS_BRANCH, within)? else { return Ok(recalled) };
     let reader = mirror.reader()?;
     for file in reader.files(&tip, "", &report::is_remembered, &Limits::default())?.files {
-        lead::recall(&mut recalled, &file.path, &reader.read(file.blob)?);
+        leader::recall(&mut recalled, &file.path, &reader.read(file.blob)?);
     }
     Ok(recalled)
 }

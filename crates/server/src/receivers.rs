@@ -19,7 +19,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use config::NotifyConfig;
 use hyper::{Request, StatusCode, Uri, header};
 use kinds::NoticeKind;
-use lead::{NoticeWork, Notifier};
+use leader::{NoticeWork, Notifier};
 use pki::{Answer, AskError, AskLimits, ExternalClient, TrustAnchors};
 use report::NoticeRequest;
 use rustls::ClientConfig;

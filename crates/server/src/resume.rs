@@ -84,7 +84,7 @@ pub(super) fn finish(dir: &Path) -> Result<(), Error> {
 async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
     let ids = (rand::random(), RequestId(rand::random()));
     let return_seconds = Timing::from(&config.timing).node_return_seconds;
-    let (state, refused) = lead::resumed(view, ids, clock::now(), return_seconds);
+    let (state, refused) = leader::resumed(view, ids, clock::now(), return_seconds);
     for refusal in refused {
         tracing::warn!(event = "not prepared", %refusal);
     }

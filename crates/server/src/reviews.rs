@@ -13,7 +13,7 @@ use admission::{
 use api::webhooks::{mutate, validate};
 use controllers::Proposal;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use lead::Driver;
+use leader::Driver;
 use model::{Key, Object};
 use state::{Command, Expect, NewEvent, Op, View};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};

@@ -10,7 +10,7 @@ use controllers::delivery::{
     rollback_preview, unpushed,
 };
 use kinds::UnpushedCommit;
-use lead::{Verdict, WriteKind};
+use leader::{Verdict, WriteKind};
 use model::{CommitId, CommitName, Problem};
 use report::PlanReport;
 use state::{MAIN_SOURCE, View};

@@ -103,7 +103,7 @@ impl Store {
     /// An entry whose result is uncertain is proposed again with the same request id, so it is
     /// applied only once. When another server leads by then, the result stays uncertain.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
-        if commands.len() > 1 && !lead::fit_in_entry(&commands) {
+        if commands.len() > 1 && !leader::fit_in_entry(&commands) {
             return self.propose_all(commands).await;
         }
         self.write(commands, Purpose::Upkeep).await
@@ -116,7 +116,7 @@ impl Store {
         &self,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ProposeError> {
-        let (mut entries, mut outcomes) = (VecDeque::from(lead::entries(commands)), Vec::new());
+        let (mut entries, mut outcomes) = (VecDeque::from(leader::entries(commands)), Vec::new());
         while let Some(entry) = entries.pop_front() {
             match self.write(entry.clone(), Purpose::Upkeep).await {
                 Ok(more) => outcomes.extend(more),

@@ -1,6 +1,6 @@
 //! Follows the units of one source: all units share one mirror, one fetch and one loop.
 //!
-//! [`lead::UnitsRound`] decides how a tip changes the units, and [`lead::concerns`] which units
+//! [`leader::UnitsRound`] decides how a tip changes the units, and [`leader::concerns`] which units
 //! judge it. Each unit is then judged like a source; for an unchanged unit, that costs one
 //! comparison of two ids.
 
@@ -18,7 +18,7 @@ use controllers::delivery::{
 };
 use git::{At, FolderId, Reader};
 use kinds::{GitSource, GitSourceSpec};
-use lead::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
+use leader::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key, Problem};
 use render::{Ignore, Layout};
 use state::View;
@@ -183,13 +183,13 @@ impl Units {
 
     async fn take_once(&self, tip: &CommitId) -> Result<(), Error> {
         let (view, name) = (self.view(), self.top.name.as_str());
-        match lead::tip(&view, (name, &self.top.spec), tip, clock::now()) {
-            lead::Tip::Known => return Ok(()),
-            lead::Tip::Waits(why) => {
+        match leader::tip(&view, (name, &self.top.spec), tip, clock::now()) {
+            leader::Tip::Known => return Ok(()),
+            leader::Tip::Waits(why) => {
                 tracing::info!(event = "commit waits", source = name, why);
                 return Ok(());
             }
-            lead::Tip::New => {}
+            leader::Tip::New => {}
         }
         let survey = Arc::new(self.survey(tip).await?);
         let problems = &survey.trust.problems;
@@ -279,7 +279,7 @@ impl Units {
         let compare = move || {
             let mut files = TipFiles { reader: mirror.reader()?, survey: survey.clone(), units };
             let tip = (&survey.tip, is_new);
-            let due = lead::concerns(&view, &name, tip, &mut files, clock::now());
+            let due = leader::concerns(&view, &name, tip, &mut files, clock::now());
             Ok::<_, Error>((due, files.units))
         };
         let (due, units) = tokio::task::spawn_blocking(compare).await??;

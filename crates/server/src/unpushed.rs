@@ -6,7 +6,7 @@ use std::time::Duration;
 use controllers::delivery::{intake, intake::Candidate, unpushed, unpushed::PendingPush};
 use git::Delivery;
 use kinds::UnpushedCommits;
-use lead::Verdict;
+use leader::Verdict;
 use model::{CommitId, Problem};
 use state::{Command, Refusal, View};
 

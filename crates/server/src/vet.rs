@@ -4,7 +4,7 @@ use config::NetworkConfig;
 use controllers::delivery::{intake, intake::admit, vet};
 use git::{Bases, Desk};
 use kinds::GitSourceSpec;
-use lead::problems_of;
+use leader::problems_of;
 use model::{CommitId, Object, Problem, RequestId, Timestamp};
 use sops::Keyring;
 use state::{Command, Entry, Expect, MAIN_SOURCE, Op, Part, State};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use lead::{Reply, Session};
+use leader::{Reply, Session};
 use model::{
     ClockStep, Labels, NodeName, Timestamp,
     session::{ToAgent, ToServer},
@@ -67,10 +67,10 @@ impl World {
         leading.agents.greet(&hello);
         let session = Session::new(&hello, &view, self.config.timing.node_return_seconds);
         leading.sessions.insert(name.clone(), (id, session));
-        if self.propose(lead::greeting(&view, hello)).is_err() {
+        if self.propose(leader::greeting(&view, hello)).is_err() {
             return self.end_session(name, id);
         }
-        let welcome = lead::welcome(&view, vec!["192.0.2.1:6443".to_owned()]);
+        let welcome = leader::welcome(&view, vec!["192.0.2.1:6443".to_owned()]);
         self.send_to_agent(name, id, ToAgent::Welcome(welcome));
         let (node, session) = (name.clone(), id);
         self.schedule(self.now + HEARTBEAT, Happening::Beat { node, session });
@@ -143,13 +143,13 @@ impl World {
         if cut || !known {
             return;
         }
-        let replaced = lead::replaced_pods(&view, name, &message);
+        let replaced = leader::replaced_pods(&view, name, &message);
         if !replaced.is_empty() && self.propose(replaced).is_err() {
             return self.end_session(name, session);
         }
         let Some((leading, view)) = self.leads() else { return };
         let is_awaited = leading.agents.hear(name, &message, uptime);
-        let reply = lead::reply(&view, &leading.agents, name, message);
+        let reply = leader::reply(&view, &leading.agents, name, message);
         if is_awaited {
             self.tell_by(now);
             self.drive_for_agents();
@@ -158,7 +158,7 @@ impl World {
             Reply::Nothing => {}
             Reply::Send(answer) => self.send_to_agent(name, session, answer),
             Reply::Propose(command) => {
-                if self.propose(lead::split_report(command)).is_err() {
+                if self.propose(leader::split_report(command)).is_err() {
                     self.end_session(name, session);
                 }
             }

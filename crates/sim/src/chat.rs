@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use controllers::Hearer;
 use kinds::{Commit, CommitState, NoticeKind};
-use lead::NoticeWork;
+use leader::NoticeWork;
 use model::CommitName;
 use state::{Command, MAIN_SOURCE, Notice, View};
 

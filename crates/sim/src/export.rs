@@ -1,6 +1,6 @@
 //! The leader's work on the branches of the repository, as [`lead`] says.
 
-use lead::PublishWork;
+use leader::PublishWork;
 use model::Timestamp;
 use state::Command;
 
@@ -99,7 +99,7 @@ impl World {
             PublishWork::Notify(commands) => commands,
             PublishWork::Show(view, scope) => {
                 let term = self.log.term;
-                let Some(commit) = lead::status_commit(&view, term, scope) else { return Ok(()) };
+                let Some(commit) = leader::status_commit(&view, term, scope) else { return Ok(()) };
                 if self.planted == Some(Defect::EarlyExport) {
                     drop(self.propose(vec![Command::Exported(view.revision())]));
                 }

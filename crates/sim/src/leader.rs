@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kinds::{GitReference, GitSourceSpec};
-use lead::{PlanRefusal, ServerFacts, SessionWork};
+use leader::{PlanRefusal, ServerFacts, SessionWork};
 use model::{NodeName, RequestId, Timestamp, session::ToAgent};
 use rand::Rng;
 use state::{ClusterConfig, Command, Draft, Entry, Outcome, View};
@@ -147,7 +147,7 @@ impl World {
 
     /// Proposes commands in one entry if they fit, as `server::Store` does.
     pub(super) fn propose(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
-        if commands.len() > 1 && !lead::fit_in_entry(&commands) {
+        if commands.len() > 1 && !leader::fit_in_entry(&commands) {
             return self.propose_split(commands);
         }
         self.propose_entry(commands)
@@ -156,7 +156,7 @@ impl World {
     /// Proposes commands in as many entries as they need.
     fn propose_split(&mut self, commands: Vec<Command>) -> Result<Vec<Outcome>, NotLeader> {
         let mut outcomes = Vec::new();
-        for entry in lead::entries(commands) {
+        for entry in leader::entries(commands) {
             outcomes.extend(self.propose_entry(entry)?);
         }
         Ok(outcomes)

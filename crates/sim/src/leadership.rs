@@ -7,7 +7,7 @@ use controllers::{
     delivery::{source_policy::guests, unpushed::PendingPush},
 };
 use kinds::GitSourceSpec;
-use lead::{
+use leader::{
     Agents, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork, Publisher,
     Pusher, Session,
 };

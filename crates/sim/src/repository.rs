@@ -12,7 +12,7 @@ use controllers::{
     storage::restoration::History,
 };
 use kinds::CommitSpec;
-use lead::StatusCommit;
+use leader::StatusCommit;
 use model::{CommitId, Timestamp, fnv1a, fnv1a_from};
 
 use super::defect::Defect;

@@ -13,7 +13,7 @@ use controllers::delivery::{
     unpushed::PendingPush,
 };
 use kinds::UnpushedCommits;
-use lead::Verdict;
+use leader::Verdict;
 use model::{CommitId, CommitName, Problem};
 use state::{Command, View};
 

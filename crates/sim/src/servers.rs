@@ -85,7 +85,7 @@ impl World {
         let view = State::from_snapshot(saved)?.view().clone();
         let ids = (u64::from(self.clusters), RequestId(self.random_u128()));
         let (state, refused) =
-            lead::resumed(&view, ids, self.now, self.config.timing.node_return_seconds);
+            leader::resumed(&view, ids, self.now, self.config.timing.node_return_seconds);
         self.log.begin_from(&state.to_snapshot());
         refused.is_empty().then_some(()).ok_or_else(|| format!("{refused:?}"))
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use controllers::delivery::{intake::is_news, rollback, source_order::waits_for, unpushed};
 use k8s_openapi::api::core::v1::Pod;
 use kinds::{Commit, CommitState, GitSource, RolloutState};
-use lead::ServerFacts;
+use leader::ServerFacts;
 use model::{CommitId, CommitName, Key, Revision};
 use state::{MAIN_SOURCE, View};
 

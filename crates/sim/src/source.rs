@@ -7,7 +7,7 @@ use controllers::{
     survivors::Patience,
 };
 use kinds::GitSourceSpec;
-use lead::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
+use leader::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
 use state::{Command, MAIN_SOURCE, View};
 
@@ -176,7 +176,7 @@ impl World {
     ) -> Result<(), LookError> {
         self.confirm_pushed(source, tip)?;
         let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
-        if lead::tip(&view, (source, spec), tip, self.clocks().now) != Tip::New {
+        if leader::tip(&view, (source, spec), tip, self.clocks().now) != Tip::New {
             return Ok(());
         }
         if spec.is_by_unit() {
@@ -226,7 +226,7 @@ impl World {
         let Some(config) = view.config().filter(|_| view.head().is_none()) else { return before };
         let files = self.repository.status_tree.iter();
         for (path, bytes) in files.filter(|(path, _)| report::is_remembered(path)) {
-            lead::recall(&mut before, path, bytes);
+            leader::recall(&mut before, path, bytes);
         }
         before.give(&mut candidate.wanted, config);
         before

@@ -12,7 +12,7 @@ use controllers::delivery::{
     unpushed,
 };
 use kinds::{GitSource, GitSourceSpec};
-use lead::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
+use leader::{DueUnit, UnitFiles, UnitsRound, UnitsWork};
 use model::{CommitId, Key};
 use render::Layout;
 use state::View;
@@ -47,7 +47,7 @@ impl World {
                     let mut files =
                         UnitTrees { repository: &self.repository, view: &view, tip: &tip };
                     let clock = self.clocks().now;
-                    let due = lead::concerns(&view, source, (&tip, true), &mut files, clock);
+                    let due = leader::concerns(&view, source, (&tip, true), &mut files, clock);
                     let claims = self.claims(&view, &tip.commit, &due);
                     round.judge(due, claims);
                 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kinds::{OnFailure, PathDeadline};
-use lead::DriverConfig;
+use leader::DriverConfig;
 use model::{Clocks, NodeName, Timestamp};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use render::FileResult;

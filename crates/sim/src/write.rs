@@ -8,7 +8,7 @@ use controllers::delivery::{
     rollback, unpushed,
 };
 use kinds::UnpushedCommit;
-use lead::{PushEnd, WriteKind, WriteWork, Writer};
+use leader::{PushEnd, WriteKind, WriteWork, Writer};
 use model::{CommitFailure, CommitId, Key, Problem};
 use render::edit::{Delta, Edit};
 use serde_json::json;

@@ -3,7 +3,7 @@
 use api::WriteRequest;
 use controllers::delivery::purpose::Operation;
 use kinds::{Freeze, HOOK_SCOPE, ORDER_SCOPE};
-use lead::WriteKind;
+use leader::WriteKind;
 use model::Object;
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use api::CommitFailure;
 use controllers::delivery::{freeze, unpushed};
 use git::Delivery;
 use kinds::UnpushedCommit;
-use lead::{PushEnd, Verdict, WriteKind, WriteWork, Writer};
+use leader::{PushEnd, Verdict, WriteKind, WriteWork, Writer};
 use model::CommitId;
 use state::{MAIN_SOURCE, View};
 use tokio::time::{Instant, timeout_at};
@@ -153,7 +153,7 @@ impl Importer {
 
     /// Admits the new commits of the branch, if the remote answers soon. The caller has the turn.
     pub(crate) async fn catch_up(&self) {
-        if !lead::is_unreachable(&self.store.view())
+        if !leader::is_unreachable(&self.store.view())
             && let Err(error) = self.look_within(patience(WriteKind::Operation)).await
         {
             tracing::warn!(event = "look failed", source = self.name, %error);

@@ -1,6 +1,6 @@
 //! Turns API writes into commits: the leader makes one commit after the other.
 //!
-//! [`lead::Writer`] decides each step. While a commit is under way, further writes of one author
+//! [`leader::Writer`] decides each step. While a commit is under way, further writes of one author
 //! gather for the next commit.
 
 mod class;
@@ -17,7 +17,7 @@ use std::{
 
 use api::{CommitFailure, Draft, WriteRequest};
 use kinds::UnpushedCommit;
-use lead::{WriteKind, Writer};
+use leader::{WriteKind, Writer};
 use model::{CommitId, FileChanges};
 use render::Layout;
 use state::View;

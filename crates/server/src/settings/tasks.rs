@@ -32,11 +32,11 @@ pub(crate) fn spawn(
     let restarter = Restarter { server: server.clone(), synced, stop: stop.clone() };
     let sections = &[Section::LoadBalancer, Section::Quota, Section::Timing];
     loops.spawn(restarter.clone().run(sections, move |server, active, stop| {
-        let config = lead::DriverConfig {
+        let config = leader::DriverConfig {
             timing: (&active.config.timing).into(),
             pool: active.config.load_balancer.pool().map_err(Error::Config)?,
             quota: active.quota,
-            ..lead::DriverConfig::default()
+            ..leader::DriverConfig::default()
         };
         let (store, stats, keys) =
             (server.store.clone(), server.drives.clone(), server.keys.clone());
