@@ -30,7 +30,7 @@ pub use report;
 pub use config;
 pub use server;
 
-pub use api;
+pub use apiserver;
 
 pub use node;
 

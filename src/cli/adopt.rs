@@ -5,7 +5,7 @@ use super::{
     client::{Client, quoted},
     output,
 };
-use crate::api::AdoptReport;
+use crate::apiserver::AdoptReport;
 
 /// Seconds that the commit may take, together with the commits that are queued before it.
 const COMMIT_SECONDS_MAX: u64 = 70;

@@ -11,7 +11,7 @@ use crate::{
         claim_folders::FolderSpace,
         usage::{Look, Vitals},
     },
-    api,
+    apiserver,
     report::{Sample, kubelet::KUBELET},
 };
 
@@ -24,7 +24,7 @@ pub(super) async fn serve(listener: TcpListener, vitals: Vitals, stop: Cancellat
         let vitals = vitals.clone();
         async move { [samples(&vitals.look().await), space(&vitals).await].concat() }.boxed()
     };
-    let served = axum::serve(listener, api::metrics_router(Arc::new(source)))
+    let served = axum::serve(listener, apiserver::metrics_router(Arc::new(source)))
         .with_graceful_shutdown(stop.cancelled_owned());
     if let Err(error) = served.await {
         tracing::warn!(event = "metrics listener ended", %error);

@@ -13,7 +13,7 @@ use crate::{
         traffic::{Counters, Traffic},
         usage::{Look, RootDisk, Running, Usage, Vitals},
     },
-    api,
+    apiserver,
     node::MachineFacts,
     report::{
         Sample,
@@ -46,10 +46,10 @@ pub(super) fn pages(vitals: &Vitals) -> Router {
     let resource =
         source(|vitals| async move { resource(Counts::now(), &vitals.look().await) }.boxed());
     let probes = source(|vitals| async move { probes(&vitals.probes()) }.boxed());
-    api::metrics_page("/metrics", api::encode, kubelet)
-        .merge(api::metrics_page("/metrics/cadvisor", api::encode_only, cadvisor))
-        .merge(api::metrics_page("/metrics/resource", api::encode_only, resource))
-        .merge(api::metrics_page("/metrics/probes", api::encode_only, probes))
+    apiserver::metrics_page("/metrics", apiserver::encode, kubelet)
+        .merge(apiserver::metrics_page("/metrics/cadvisor", apiserver::encode_only, cadvisor))
+        .merge(apiserver::metrics_page("/metrics/resource", apiserver::encode_only, resource))
+        .merge(apiserver::metrics_page("/metrics/probes", apiserver::encode_only, probes))
         .merge(part_logs::router())
 }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     fn text(samples: &[Sample]) -> String {
-        api::encode_only(samples).unwrap()
+        apiserver::encode_only(samples).unwrap()
     }
 
     /// Checks that the samples have every metric of a page, and no other.

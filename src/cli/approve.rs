@@ -5,7 +5,7 @@ use super::{
     client::{Client, quoted},
     output,
 };
-use crate::{api::talk::RollbackReport, report::ClusterStatus};
+use crate::{apiserver::talk::RollbackReport, report::ClusterStatus};
 
 /// Let the newest commit through that a freeze holds, or that was refused for its deletions
 #[derive(clap::Args, Debug)]

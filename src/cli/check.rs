@@ -1,7 +1,7 @@
 //! `mainstay check`
 
 use super::{Common, Error, client::Client, output, text};
-use crate::{api::talk::CheckLine, report::SecurityLine};
+use crate::{apiserver::talk::CheckLine, report::SecurityLine};
 
 /// Check the invariants of the cluster's state, or what is open in it
 #[derive(clap::Args, Debug)]

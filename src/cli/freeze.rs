@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Common, Error, client::Client, output};
-use crate::api::{FreezeReport, FreezeRequest};
+use crate::apiserver::{FreezeReport, FreezeRequest};
 
 /// Seconds that the commit may take, together with the commits that are queued before it.
 const COMMIT_SECONDS_MAX: u64 = 70;

@@ -11,12 +11,12 @@ use serde_json::Value;
 
 use super::{Error, dev::Endpoints, output, reference};
 use crate::{
-    api::talk::{CheckLine, RollbackReport},
+    apiserver::talk::{CheckLine, RollbackReport},
     config::{AgentConfig, ServerConfig},
-    kinds,
+    kinds, report,
     report::{
-        self, ClusterStatus, CommitFile, CommitLine, EventLine, LogFacts, Member, NodeFile,
-        ObjectFile, PlanReport, WaitReport, WhyStep,
+        ClusterStatus, CommitFile, CommitLine, EventLine, LogFacts, Member, NodeFile, ObjectFile,
+        PlanReport, WaitReport, WhyStep,
     },
 };
 
@@ -132,8 +132,8 @@ pub(super) fn schemas() -> BTreeMap<String, Value> {
         ("volumes", schema::<Vec<report::ClaimLine>>()),
         ("rebalance", schema::<report::RebalanceReport>()),
         ("tree", schema::<report::TreeReport>()),
-        ("adopt", schema::<crate::api::AdoptReport>()),
-        ("freeze", schema::<crate::api::FreezeReport>()),
+        ("adopt", schema::<crate::apiserver::AdoptReport>()),
+        ("freeze", schema::<crate::apiserver::FreezeReport>()),
         ("vet", schema::<super::vet::VetReport>()),
         ("server_config", schema::<ServerConfig>()),
         ("agent_config", schema::<AgentConfig>()),

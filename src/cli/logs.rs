@@ -8,7 +8,7 @@ use super::{
     client::{Client, quoted},
     output::{self, Format},
 };
-use crate::api::talk::POD_HEADER;
+use crate::apiserver::talk::POD_HEADER;
 
 /// Print the output of a container
 #[derive(clap::Args, Debug)]

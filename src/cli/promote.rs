@@ -5,7 +5,7 @@ use super::{
     client::{Client, quoted},
     output,
 };
-use crate::api::talk::RollbackReport;
+use crate::apiserver::talk::RollbackReport;
 
 /// Merge a branch into the branch that the cluster follows, by fast-forward if possible
 #[derive(clap::Args, Debug)]

@@ -5,7 +5,7 @@ use super::{
     client::{Client, quoted},
     output,
 };
-use crate::{api::talk::RollbackReport, report::plan_text};
+use crate::{apiserver::talk::RollbackReport, report::plan_text};
 
 /// Roll back to the last commit whose rollout succeeded, or to a given commit
 #[derive(clap::Args, Debug)]

@@ -16,7 +16,7 @@ use crate::{
         summary::summary,
         usage::{Look, RootDisk},
     },
-    api,
+    apiserver,
     node::MachineFacts,
     report::Sample,
 };
@@ -45,10 +45,14 @@ pub(super) fn pages(facts: &MachineFacts) -> Router {
             "/stats/summary",
             get(move || async move { Json(summary(&node, &rates.measure().await, &[])) }),
         )
-        .merge(api::metrics_page("/metrics", api::encode, kubelet))
-        .merge(api::metrics_page("/metrics/cadvisor", api::encode_only, cadvisor))
-        .merge(api::metrics_page("/metrics/resource", api::encode_only, resource))
-        .merge(api::metrics_page("/metrics/probes", api::encode_only, source(|_| Vec::new())))
+        .merge(apiserver::metrics_page("/metrics", apiserver::encode, kubelet))
+        .merge(apiserver::metrics_page("/metrics/cadvisor", apiserver::encode_only, cadvisor))
+        .merge(apiserver::metrics_page("/metrics/resource", apiserver::encode_only, resource))
+        .merge(apiserver::metrics_page(
+            "/metrics/probes",
+            apiserver::encode_only,
+            source(|_| Vec::new()),
+        ))
         .merge(part_logs::router())
         .fallback(|| async {
             let text = "this machine runs a server and no agent: it has no pods to enter";

@@ -2,7 +2,7 @@
 //! prints.
 
 use crate::{
-    api::talk::CheckLine,
+    apiserver::talk::CheckLine,
     model::{MAIN_SOURCE, Problem, text::count_of},
     report::{
         ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts, Member, MoveLine,

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use api::{Catalog, ResourceList};
+use apiserver::{Catalog, ResourceList};
 use axum::http::Method;
 use controllers::{
     autoscaler::escaped,

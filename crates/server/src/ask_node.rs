@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use api::Failure;
+use apiserver::Failure;
 use axum::{
     body::Body,
     http::{Request, Response},

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use api::Failure;
+use apiserver::Failure;
 use axum::body::Bytes;
 use controllers::{
     autoscaler,
@@ -110,7 +110,7 @@ fn read(body: &[u8]) -> Result<Vec<Series>, String> {
 /// Asks the adapter that serves a path of the API.
 async fn ask_adapter(view: &View, backend: &Backend, query: &str) -> Result<Vec<Series>, Failure> {
     let path = query.split('?').next().unwrap_or_default();
-    let server = api::extension_for(view, path).ok_or_else(Failure::no_resource)??;
+    let server = apiserver::extension_for(view, path).ok_or_else(Failure::no_resource)??;
     let body = backend.extensions.fetch(&server, Method::GET, query).await?;
     let wrong = || Failure::unavailable("its answer is not a list of metric values");
     read_adapter(&body).ok_or_else(wrong)
@@ -193,7 +193,7 @@ async fn gather(view: &View, backend: &Backend, prometheus: Option<&Prometheus>)
         (query, answer)
     };
     let answers = stream::iter(autoscaler::queries(view)).map(one).buffer_unordered(TOGETHER);
-    let nodes = api::usage(backend, autoscaler::nodes(view));
+    let nodes = apiserver::usage(backend, autoscaler::nodes(view));
     let (nodes, answers) = tokio::join!(nodes, answers.collect());
     Figures { nodes, answers }
 }

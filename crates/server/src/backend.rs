@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use api::{
+use apiserver::{
     Check, CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest,
     talk::RollbackReport, webhooks::WebhookCaller,
 };
@@ -77,12 +77,12 @@ pub(super) struct Backend {
     pub(super) drives: Arc<DriverStats>,
     pub(super) hook_secret: Option<Vec<u8>>,
     pub(super) agent_tls: watch::Receiver<Arc<ClientConfig>>,
-    pub(super) audit: api::Audit,
+    pub(super) audit: apiserver::Audit,
     pub(super) keys: watch::Receiver<Arc<Keys>>,
     pub(super) settings: Arc<Settings>,
     pub(super) pages: NodePages,
     pub(super) extensions: ExtensionClient,
-    pub(super) catalog: watch::Receiver<Arc<api::Catalog>>,
+    pub(super) catalog: watch::Receiver<Arc<apiserver::Catalog>>,
 }
 
 impl WebhookCaller for Backend {
@@ -97,7 +97,7 @@ impl WebhookCaller for Backend {
     }
 }
 
-impl api::Backend for Backend {
+impl apiserver::Backend for Backend {
     fn views(&self) -> watch::Receiver<View> {
         self.store.views()
     }
@@ -324,11 +324,11 @@ impl api::Backend for Backend {
         .boxed()
     }
 
-    fn writes(&self) -> api::Writes {
+    fn writes(&self) -> apiserver::Writes {
         super::writes(self.settings.active().config.writes)
     }
 
-    fn audit(&self) -> api::Audit {
+    fn audit(&self) -> apiserver::Audit {
         self.audit.clone()
     }
 
@@ -357,7 +357,7 @@ impl api::Backend for Backend {
         self.keys.borrow().open_token(token, clock::now())
     }
 
-    fn log_in<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<api::User>> {
+    fn log_in<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Option<apiserver::User>> {
         async move { self.settings.active().issuers.log_in(token).await }.boxed()
     }
 
@@ -381,7 +381,7 @@ impl api::Backend for Backend {
         self.extensions.send(server, request).boxed()
     }
 
-    fn catalog(&self) -> Arc<api::Catalog> {
+    fn catalog(&self) -> Arc<apiserver::Catalog> {
         self.catalog.borrow().clone()
     }
 

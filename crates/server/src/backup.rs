@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use api::Peer;
+use apiserver::Peer;
 use axum::{
     Extension,
     extract::State,

@@ -7,7 +7,7 @@ use admission::{
     Write, Writer,
     webhooks::{Veto, concerns},
 };
-use api::webhooks::{Review, mutate, validate};
+use apiserver::webhooks::{Review, mutate, validate};
 use controllers::delivery::intake::{Candidate, GIT_WRITER, differs};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use k8s_openapi::api::admissionregistration::v1::{

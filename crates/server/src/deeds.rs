@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use api::Deed;
+use apiserver::Deed;
 use axum::{Extension, extract::ConnectInfo};
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use model::{Key, NodeName, Object};

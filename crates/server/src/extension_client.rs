@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api::{Failure, connect_to_service};
+use apiserver::{Failure, connect_to_service};
 use axum::{
     body::{Body, Bytes, to_bytes},
     http::{HeaderValue, Method, Request, Response, StatusCode, header},
@@ -66,7 +66,7 @@ impl ExtensionClient {
         target: &str,
     ) -> Result<Bytes, Failure> {
         let exchange = async {
-            let answer = self.send(server, api::as_aggregator(method, target)?).await?;
+            let answer = self.send(server, apiserver::as_aggregator(method, target)?).await?;
             let status = answer.status();
             let body = to_bytes(answer.into_body(), OWN_ANSWER_BYTES_MAX).await;
             let body =

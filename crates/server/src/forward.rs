@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use api::{
+use apiserver::{
     CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, talk::RollbackReport,
 };
 use axum::{

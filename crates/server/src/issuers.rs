@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::User;
+use apiserver::User;
 use config::{AuthenticationConfig, DistributedClaim, JwtAuthenticator, JwtRules, JwtUser};
 use hyper::{Request, StatusCode, Uri, body::Bytes, header};
 use pki::{

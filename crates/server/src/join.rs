@@ -7,7 +7,7 @@ use std::{
 };
 
 use admission::deleted_nodes;
-use api::{Deed, Peer};
+use apiserver::{Deed, Peer};
 use axum::{
     Extension, Json, Router,
     extract::{ConnectInfo, DefaultBodyLimit, Query, State},

@@ -298,7 +298,8 @@ impl Server {
             age_key,
             settings: settings.clone(),
         };
-        let api::Routers { tls: front, plain: plain_router } = api::routers(backend.clone());
+        let apiserver::Routers { tls: front, plain: plain_router } =
+            apiserver::routers(backend.clone());
         let forwards = forward::router(store.clone(), importer.clone(), nudge);
         let forwards = forwards.merge(forward::pages(pages.clone()));
         let forwards = forwards.merge(settings::sync::router(settings));
@@ -659,24 +660,24 @@ fn read(field: &'static str, path: &Path) -> Result<String, Error> {
 }
 
 /// Opens the audit log that the configuration names.
-fn audit(config: &AuditConfig) -> Result<api::Audit, Error> {
-    let Some(file) = config.file.clone() else { return Ok(api::Audit::off()) };
+fn audit(config: &AuditConfig) -> Result<apiserver::Audit, Error> {
+    let Some(file) = config.file.clone() else { return Ok(apiserver::Audit::off()) };
     let path = file.display().to_string();
     let level = match config.level {
-        AuditLevelConfig::Metadata => api::AuditLevel::Metadata,
-        AuditLevelConfig::Request => api::AuditLevel::Request,
+        AuditLevelConfig::Metadata => apiserver::AuditLevel::Metadata,
+        AuditLevelConfig::Request => apiserver::AuditLevel::Request,
     };
     let file_bytes_max = u64::from(config.file_mebibytes_max) << 20;
     let files_kept = usize::from(config.files_kept);
-    api::Audit::open(api::AuditSettings { file, level, file_bytes_max, files_kept })
+    apiserver::Audit::open(apiserver::AuditSettings { file, level, file_bytes_max, files_kept })
         .map_err(|cause| Error::File { field: "audit.file", path, cause })
 }
 
-fn writes(config: WritesConfig) -> api::Writes {
+fn writes(config: WritesConfig) -> apiserver::Writes {
     match config {
-        WritesConfig::Commit => api::Writes::Commit,
-        WritesConfig::Refuse => api::Writes::Refuse,
-        WritesConfig::Direct => api::Writes::Direct,
+        WritesConfig::Commit => apiserver::Writes::Commit,
+        WritesConfig::Refuse => apiserver::Writes::Refuse,
+        WritesConfig::Direct => apiserver::Writes::Direct,
     }
 }
 

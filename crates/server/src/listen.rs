@@ -13,7 +13,7 @@ use std::{
 };
 
 use admission::deleted_nodes::is_shut_out;
-use api::{Front, Peer};
+use apiserver::{Front, Peer};
 use axum::{
     body::{Body, Bytes},
     extract::ConnectInfo,

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
-use api::{Deed, Peer};
+use apiserver::{Deed, Peer};
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use raft::{Member, NodeId};
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use api::Failure;
+use apiserver::Failure;
 use axum::{Router, extract::Request, response::Response};
 use controllers::cluster::{mirror_pod, server_node, server_node::ServerMachine};
 use hyper::service::Service;

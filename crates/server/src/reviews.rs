@@ -10,7 +10,7 @@ use admission::{
     Write, Writer,
     webhooks::{Veto, concerns, is_heard},
 };
-use api::webhooks::{mutate, validate};
+use apiserver::webhooks::{mutate, validate};
 use controllers::Proposal;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use leader::Driver;

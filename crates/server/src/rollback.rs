@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::{CommitFailure, RollbackRequest, talk::RollbackReport};
+use apiserver::{CommitFailure, RollbackRequest, talk::RollbackReport};
 use controllers::delivery::{
     failure, rollback,
     rollback::{RevertError, Rollback},

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use api::{Deed, Peer};
+use apiserver::{Deed, Peer};
 use axum::{
     Extension, Json, Router,
     extract::{DefaultBodyLimit, State},

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::{connect_to_service, webhooks::WebhookCaller};
+use apiserver::{connect_to_service, webhooks::WebhookCaller};
 use axum::body::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use hyper::{Request, Uri, header};

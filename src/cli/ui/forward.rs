@@ -10,7 +10,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
 use crate::{
-    api::{BODY_BYTES_MAX, RequestInfo},
+    apiserver::{BODY_BYTES_MAX, RequestInfo},
     cli::{Error, Kind, client::Client},
 };
 

@@ -56,7 +56,7 @@ impl Guard {
         if uri.path() == "/" && keys.any(|key| self.is_key(key)) {
             return Verdict::Enter;
         }
-        if crate::api::is_foreign(headers, host) {
+        if crate::apiserver::is_foreign(headers, host) {
             return Verdict::Refuse("the page of another site asked for this");
         }
         match self.has_cookie(headers) {
@@ -73,7 +73,7 @@ impl Guard {
     }
 
     fn is_key(&self, text: &str) -> bool {
-        crate::api::is_same(text.as_bytes(), self.key.as_bytes())
+        crate::apiserver::is_same(text.as_bytes(), self.key.as_bytes())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Sorts writes into those that may share a commit, and limits the order that they set.
 
-use api::WriteRequest;
+use apiserver::WriteRequest;
 use controllers::delivery::purpose::Operation;
 use kinds::{Freeze, HOOK_SCOPE, ORDER_SCOPE};
 use leader::WriteKind;

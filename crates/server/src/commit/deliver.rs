@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::CommitFailure;
+use apiserver::CommitFailure;
 use controllers::delivery::{freeze, unpushed};
 use git::Delivery;
 use kinds::UnpushedCommit;

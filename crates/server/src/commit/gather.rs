@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{CommitFailure, WriteRequest, adoptable};
+use apiserver::{CommitFailure, WriteRequest, adoptable};
 use controllers::delivery::{freeze, intake, intake::Facts, side_effects};
 use git::Message;
 use kinds::{Commit, CommitSpec, Freeze, GitSourceSpec};

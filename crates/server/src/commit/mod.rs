@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use api::{CommitFailure, Draft, WriteRequest};
+use apiserver::{CommitFailure, Draft, WriteRequest};
 use kinds::UnpushedCommit;
 use leader::{WriteKind, Writer};
 use model::{CommitId, FileChanges};

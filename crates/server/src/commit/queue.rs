@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use api::{CommitFailure, WriteRequest};
+use apiserver::{CommitFailure, WriteRequest};
 use model::CommitId;
 use tokio::sync::oneshot;
 

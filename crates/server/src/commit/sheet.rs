@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api::NO_KEY;
+use apiserver::NO_KEY;
 use k8s_openapi::api::core::v1::Secret;
 use kinds::Kinds;
 use model::{GroupKind, Key, Problem, Timestamp};

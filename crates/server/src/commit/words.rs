@@ -1,6 +1,6 @@
 //! The message and the author of a commit that carries out writes.
 
-use api::WriteRequest;
+use apiserver::WriteRequest;
 use controllers::{
     delivery::{
         failure::ON_FAILURE_TRAILER,

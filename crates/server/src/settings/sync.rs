@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use api::{Failure, Peer};
+use apiserver::{Failure, Peer};
 use axum::{Extension, Json, Router, extract::State, routing::post};
 use config::{ClusterSettings, SourceConfig};
 use futures_util::future::join_all;

@@ -6,8 +6,7 @@ use model::{Object, Timestamp};
 use serde_json::Value;
 
 use super::answer::{self, Shape};
-use crate::Failure;
-use crate::query::Query;
+use crate::{Failure, query::Query};
 
 /// The object that a row carries beside its cells.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
