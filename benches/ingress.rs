@@ -13,9 +13,9 @@ use http_body_util::Full;
 use hyper::{Response, body::Bytes, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay::{
+    agent_core::ingress::Routes,
     ingress::{Addresses, Ingress, PortState},
     model::{Object, Objects},
-    node::ingress::Routes,
 };
 use serde_json::json;
 use tokio::{

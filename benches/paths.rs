@@ -16,14 +16,14 @@ use mainstay::{
         proxy::{Config, Proxy, ProxyInput, Report},
         reach::Reach,
     },
-    model::{NodeName, Object, Objects, Revision, Timestamp},
-    node::{
+    agent_core::{
         dns::Resolvers,
         encryption::Keyring,
         paths::Tunnel,
         routes::REACH_CONDITION,
         rules::{Facts, ProxyMode},
     },
+    model::{NodeName, Object, Objects, Revision, Timestamp},
 };
 use serde_json::json;
 use tempfile::TempDir;

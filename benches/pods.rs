@@ -15,14 +15,11 @@ use bollard::{
 };
 use mainstay::{
     agent::{
-        claim_folders::ClaimFolders,
-        disk::Disk,
-        docker::Machine,
-        driver::{self, Observation},
+        claim_folders::ClaimFolders, disk::Disk, docker::Machine, driver, driver::Observation,
         image,
     },
+    agent_core::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings},
     model::{NodeName, Object, Objects},
-    node::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings},
 };
 use serde_json::json;
 
@@ -41,12 +38,12 @@ const RANGE: &str = "10.244.1.0/24";
 const BRIDGE: &str = "mainstay-bench";
 
 pub(crate) fn run() -> Result<()> {
-    node::inside("pods", async { with_agent(Measurement::Pods).await.unwrap() });
+    agent_core::inside("pods", async { with_agent(Measurement::Pods).await.unwrap() });
     Ok(())
 }
 
 pub(crate) fn start() -> Result<()> {
-    node::inside("start", async { with_agent(Measurement::Start).await.unwrap() });
+    agent_core::inside("start", async { with_agent(Measurement::Start).await.unwrap() });
     Ok(())
 }
 
@@ -61,12 +58,12 @@ async fn with_agent(measurement: Measurement) -> Result<()> {
         Measurement::Pods => "pods: 20 pods on one agent, image present",
         Measurement::Start => "start: one pod on an agent, image present",
     });
-    node::prepare(BRIDGE, "10.246.1.0/24").await;
+    agent_core::prepare(BRIDGE, "10.246.1.0/24").await;
     let dir = tempfile::tempdir()?;
     let at = |name: &str| dir.path().join(name);
     let disk = Disk::new(at("disk"), at("memory"), ClaimFolders::new(at("volumes")));
-    let machine = Machine::connect(&node::socket(), disk).await?;
-    machine.join_pods_to(node::network(RANGE)).await?;
+    let machine = Machine::connect(&agent_core::socket(), disk).await?;
+    machine.join_pods_to(agent_core::network(RANGE)).await?;
     let docker = machine.docker();
     let facts = NodeFacts {
         name: NodeName::new("n1"),
@@ -111,7 +108,7 @@ fn pod(n: usize) -> Result<Object> {
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": format!("web-{n}"), "namespace": "shop", "uid": uid(n)},
         "spec": {"terminationGracePeriodSeconds": 0, "containers": [{
-            "name": "web", "image": node::IMAGE, "imagePullPolicy": "IfNotPresent",
+            "name": "web", "image": agent_core::IMAGE, "imagePullPolicy": "IfNotPresent",
             "args": ["serve", "8080"]}]},
     }))?)
 }
@@ -143,7 +140,7 @@ async fn agent(
     let took = common::ms(begun.elapsed());
     handle.desired(Objects::default()).await?;
     let gone = async {
-        while !node::leftovers().await.is_empty() {
+        while !agent_core::leftovers().await.is_empty() {
             // The agent reports each pod that is gone.
             let _told =
                 tokio::time::timeout(std::time::Duration::from_millis(200), seen.recv()).await;
@@ -157,7 +154,7 @@ async fn agent(
 /// afterwards.
 fn docker_run() -> Result<f64> {
     let docker = |args: &[&str]| -> Result<String> {
-        let host = format!("unix://{}", node::socket());
+        let host = format!("unix://{}", agent_core::socket());
         let output = Command::new("docker").env("DOCKER_HOST", host).args(args).output()?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         if output.status.success() {
@@ -167,7 +164,7 @@ fn docker_run() -> Result<f64> {
         }
     };
     let begun = Instant::now();
-    let id = docker(&["run", "-d", "--network", BRIDGE, node::IMAGE, "serve", "8080"])?;
+    let id = docker(&["run", "-d", "--network", BRIDGE, agent_core::IMAGE, "serve", "8080"])?;
     let took = common::ms(begun.elapsed());
     docker(&["rm", "-f", id.trim()])?;
     Ok(took)
@@ -216,7 +213,7 @@ async fn raw_pod(docker: &Docker) -> Result<[String; 2]> {
     docker.start_container(&sandbox, None).await?;
     let join = Some(format!("container:{sandbox}"));
     let web = ContainerCreateBody {
-        image: Some(node::IMAGE.to_owned()),
+        image: Some(agent_core::IMAGE.to_owned()),
         cmd: Some(vec!["serve".to_owned(), "8080".to_owned()]),
         host_config: Some(HostConfig {
             network_mode: join.clone(),

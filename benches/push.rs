@@ -26,14 +26,15 @@ const PAIRS: usize = 5;
 const NETWORK: &str = "mainstay-bench";
 
 pub(crate) fn run() -> Result<()> {
-    node::inside("push", async { measure().await.unwrap() });
+    agent_core::inside("push", async { measure().await.unwrap() });
     Ok(())
 }
 
 async fn measure() -> Result<()> {
     common::title("push: a one-line change until its container runs");
-    node::prepare(NETWORK, "10.245.1.0/24").await;
-    let docker = Docker::connect_with_unix(&node::socket(), 60, bollard::API_DEFAULT_VERSION)?;
+    agent_core::prepare(NETWORK, "10.245.1.0/24").await;
+    let docker =
+        Docker::connect_with_unix(&agent_core::socket(), 60, bollard::API_DEFAULT_VERSION)?;
     let docker = docker.negotiate_version().await?;
     let dir = tempfile::tempdir()?;
     let cluster = dir.path().join("cluster");
@@ -98,7 +99,7 @@ impl Drop for Dev {
 
 fn start(cluster: &Path) -> Result<Child> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mainstay"));
-    command.args(["dev", "--dir"]).arg(cluster).args(["--docker", &node::socket()]);
+    command.args(["dev", "--dir"]).arg(cluster).args(["--docker", &agent_core::socket()]);
     let log = std::env::var_os("MAINSTAY_BENCH_LOG");
     match log {
         Some(_) => command.stdout(Stdio::null()).env("RUST_LOG", "mainstay=debug"),
@@ -128,7 +129,7 @@ fn manifest(word: &str) -> String {
          web\n    spec:\n      terminationGracePeriodSeconds: 0\n      containers:\n      - name: \
          web\n        image: {}\n        imagePullPolicy: IfNotPresent\n        args: [serve, \
          \"8080\"]\n        env:\n        - name: WORD\n          value: {word}\n",
-        node::IMAGE
+        agent_core::IMAGE
     )
 }
 
@@ -168,7 +169,7 @@ async fn counterpart(docker: &Docker, copy: &Path) -> Result<f64> {
     let sandbox = docker.create_container(None, sandbox).await?.id;
     docker.start_container(&sandbox, None).await?;
     let web = ContainerCreateBody {
-        image: Some(node::IMAGE.to_owned()),
+        image: Some(agent_core::IMAGE.to_owned()),
         cmd: Some(vec!["serve".to_owned(), "8080".to_owned()]),
         host_config: host(&format!("container:{sandbox}")),
         ..ContainerCreateBody::default()

@@ -12,11 +12,11 @@ use std::{
 
 use mainstay::{
     agent::{iptables::Iptables, nftables::Nftables},
-    model::{NodeName, Object, Objects},
-    node::{
+    agent_core::{
         rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL, diff},
         services::Services,
     },
+    model::{NodeName, Object, Objects},
 };
 use nix::{
     libc::linger,

@@ -32,7 +32,7 @@ pub use server;
 
 pub use apiserver;
 
-pub use node;
+pub use agent_core;
 
 pub use agent;
 pub use ingress;

@@ -24,10 +24,7 @@ use super::{
 use crate::{
     agent,
     agent::{Agent, survey::Plans},
-    config,
-    config::{AgentConfig, IngressConfig, ResolverAddress, ShutdownGroup, TunnelUse, read_yaml},
-    model::NodeName,
-    node::{
+    agent_core::{
         dns::Resolvers,
         image_sweep::ImageRules,
         paths::Tunnel,
@@ -36,6 +33,9 @@ use crate::{
         shutdown::PriorityGroup,
         survey::{Finding, Weight, findings},
     },
+    config,
+    config::{AgentConfig, IngressConfig, ResolverAddress, ShutdownGroup, TunnelUse, read_yaml},
+    model::NodeName,
     pki,
     pki::{CertifiedKey, KeyFiles, Request, private_dir},
     server::{JoinAnswer, JoinRequest, JoinRole, PKI, join_path},
@@ -464,7 +464,7 @@ fn upkeep(config: &AgentConfig) -> Result<agent::upkeep::Rules, String> {
             unused_max: images.unused_seconds_max.map(seconds),
         },
         every_image: images.include_foreign,
-        trash: crate::node::trash::Retention(seconds(config.volumes.trash_seconds.into())),
+        trash: crate::agent_core::trash::Retention(seconds(config.volumes.trash_seconds.into())),
     })
 }
 

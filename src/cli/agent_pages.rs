@@ -13,8 +13,8 @@ use crate::{
         traffic::{Counters, Traffic},
         usage::{Look, RootDisk, Running, Usage, Vitals},
     },
+    agent_core::MachineFacts,
     apiserver,
-    node::MachineFacts,
     report::{
         Sample,
         kubelet::{CADVISOR, KUBELET, PROBES, RESOURCE},
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn containers_and_networks_are_told_as_cadvisor_tells_them() {
         let name = crate::model::NodeName::new("n1");
-        let node = crate::node::NodeFacts {
+        let node = crate::agent_core::NodeFacts {
             name,
             ip: "192.0.2.1".into(),
             second_ip: None,

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     agent,
     agent::Agent,
+    agent_core::{dns::Resolvers, paths::Tunnel, pressure::Signal, rules::ProxyMode},
     config::{
         AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
         SourceConfig, WritesConfig,
@@ -30,7 +31,6 @@ use crate::{
     git, ingress,
     ingress::PortState,
     model::NodeName,
-    node::{dns::Resolvers, paths::Tunnel, pressure::Signal, rules::ProxyMode},
     pki::{Ca, KeyFiles, Leaf, write_private},
     server::{OWN_BRANCH, PKI, Server, Setup, node_leaf_of, own_branch, server_leaf},
     state::{ClusterConfig, Command as StateCommand},

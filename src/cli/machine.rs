@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 use super::Error;
 use crate::{
     agent,
+    agent_core::{MachineFacts, NodeFacts},
     controllers::cluster::server_node::ServerMachine,
     model::{NodeName, Timestamp},
-    node::{MachineFacts, NodeFacts},
     pki::write_private,
 };
 

@@ -16,8 +16,8 @@ use crate::{
         summary::summary,
         usage::{Look, RootDisk},
     },
+    agent_core::MachineFacts,
     apiserver,
-    node::MachineFacts,
     report::Sample,
 };
 

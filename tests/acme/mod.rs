@@ -9,13 +9,13 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use authority::Authority;
 use k8s_openapi::api::core::v1::{Event, Secret};
 use mainstay::{
+    agent_core::ingress::Routes,
     config::{AcmeConfig, NetworkConfig, ServerConfig, SourceConfig},
     controllers::cluster::assign::objects_for,
     git,
     ingress::{Addresses, Ingress, PortState},
     kinds,
     model::{Key, NodeName, Object, Timestamp},
-    node::ingress::Routes,
     pki::{Ca, KeyFiles},
     server::{Server, Setup, server_leaf},
     state::{Command, Expect, Op, Part},

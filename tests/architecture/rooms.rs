@@ -15,7 +15,7 @@ const PURE: [&str; 13] = [
     "kinds",
     "leader",
     "model",
-    "node",
+    "agent-core",
     "webui",
     "controllers",
     "admission",

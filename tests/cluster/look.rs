@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mainstay::node::seen::labels;
+use mainstay::agent_core::seen::labels;
 use serde_json::{Value, json};
 
 use super::world::{Container, IMAGE, World, run, until};

@@ -1,12 +1,12 @@
 //! The variables and arguments of containers, with their references.
 
-use k8s_openapi::api::core::v1::Pod;
-use model::{NodeName, Object, Objects};
-use node::{
+use agent_core::{
     NodeFacts,
     env::{Scope, expand, expand_known, resolve},
     size_budget::{STRING_BYTES_MAX, SizeBudget},
 };
+use k8s_openapi::api::core::v1::Pod;
+use model::{NodeName, Object, Objects};
 use serde_json::{Value, json};
 
 use crate::engine::{Caps, feed_text};

@@ -10,14 +10,14 @@ mod expressions;
 mod ingresses;
 mod manifests;
 
-use engine::{feed, texts};
-use model::{Labels, Quantity, Selector};
-use node::streams::{
+use agent_core::streams::{
     Sizes,
     channels::{Commands, Packing, Ports},
     multiplex::{Frames, Source},
     spdy::{Decoder, Encoder, Event},
 };
+use engine::{feed, texts};
+use model::{Labels, Quantity, Selector};
 use render::{FileObject, render_file};
 use serde_json::Value;
 use sops::Keyring;

@@ -19,11 +19,12 @@ use mainstay::{
         claim_folders::ClaimFolders,
         disk::Disk,
         docker::Machine,
-        driver::{self, Observation, PodsHandle},
+        driver,
+        driver::{Observation, PodsHandle},
         runtime::{LogOptions, Runtime},
     },
+    agent_core::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings, streams::Command},
     model::{NodeName, Object, session::ObservedPod},
-    node::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings, streams::Command},
 };
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::JoinHandle};

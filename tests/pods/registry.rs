@@ -9,7 +9,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use mainstay::{
     agent::upkeep::{Rules, Upkeep},
-    node::image_sweep::ImageRules,
+    agent_core::image_sweep::ImageRules,
 };
 use serde_json::{Value, json};
 

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use agent_core::balancer::{HealthCheck, announcements};
 use axum::{
     Router,
     http::{StatusCode, header::CONTENT_TYPE},
@@ -24,7 +25,6 @@ use nix::{
         AddressFamily, LinkAddr, MsgFlags, SockFlag, SockType, SockaddrLike, sendto, socket,
     },
 };
-use node::balancer::{HealthCheck, announcements};
 use serde::Deserialize;
 use tokio::{sync::watch, task::JoinHandle};
 

@@ -8,9 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use agent_core::DesiredState;
 use k8s_openapi::api::core::v1::Secret;
 use model::{Object, Revision, session::Welcome};
-use node::DesiredState;
 use pki::write_private;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

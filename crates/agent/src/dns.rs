@@ -22,8 +22,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use agent_core::dns::{Resolvers, Zone};
 use hickory_proto::op::{Message, ResponseCode};
-use node::dns::{Resolvers, Zone};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, BufWriter},
     net::{TcpListener, TcpStream, UdpSocket},

@@ -39,20 +39,21 @@ use futures_util::{StreamExt, stream::BoxStream};
 
 use self::bodies::{NodeParts, container_body, container_name, mounts, reference, sandbox_body};
 pub(super) use self::terminals::dial_error;
-use model::{Key, Timestamp};
-use node::{
+use agent_core::{
     Assignment,
     credentials::{Credential, CredentialNeed},
     ipam::Addresses,
     machine::{Error, FoundImage, MachinePod, Make},
     probe::{Action, Kind, Outcome},
     registry::Login,
-    resources::{self, Limits},
+    resources,
+    resources::Limits,
     sandbox::{NetworkMode, Users},
     security::{Profile, Security, SecurityModules},
     seen::{Container, Exit, Sandbox, State, labels},
     streams::{Command, Size, multiplex::Source},
 };
+use model::{Key, Timestamp};
 
 use super::{
     cgroup::{self, Manager},
@@ -1010,7 +1011,7 @@ mod tests {
     #[test]
     fn a_folder_of_a_file_server_is_mounted_by_the_engine() {
         let (volume, path) = ("photos".to_owned(), "/photos".to_owned());
-        let at = |sub_path: &str| node::assignment::Mount {
+        let at = |sub_path: &str| agent_core::assignment::Mount {
             volume: volume.clone(),
             path: path.clone(),
             sub_path: sub_path.to_owned(),

@@ -5,17 +5,17 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream::BoxStream};
-use model::{
-    ClockStep, Clocks, Objects, Timestamp,
-    session::{ObservedEvent, ObservedPod},
-};
-use node::{
+use agent_core::{
     Assignment, Step,
     eviction::Eviction,
     machine::{Error, Make},
     pods::{Effect, Event, Location, Missing, PodTarget, Pods, Settings},
     probe::Outcome,
+};
+use futures_util::{StreamExt, stream::BoxStream};
+use model::{
+    ClockStep, Clocks, Objects, Timestamp,
+    session::{ObservedEvent, ObservedPod},
 };
 use serde_json::Value;
 use tokio::{
@@ -407,7 +407,7 @@ async fn post_started<R: Runtime>(
     runtime: &R,
     id: &str,
     name: &str,
-    hook: &node::probe::Action,
+    hook: &agent_core::probe::Action,
     ip: Option<std::net::IpAddr>,
 ) -> Result<Option<String>, Error> {
     match runtime.act(hook, id, ip, POST_START).await {

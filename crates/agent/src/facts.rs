@@ -2,10 +2,10 @@
 
 use std::{net::IpAddr, path::Path};
 
+use agent_core::{MachineFacts, NodeFacts};
 use bollard::Docker;
 use k8s_openapi::api::core::v1::{ContainerImage, NodeSystemInfo};
 use model::NodeName;
-use node::{MachineFacts, NodeFacts};
 
 use super::clock;
 

@@ -9,6 +9,10 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    DesiredState,
+    fencing::{Fence, LEASE, Poll, Witness},
+};
 use axum::{
     Extension, Json, Router,
     extract::{Query, State},
@@ -20,10 +24,6 @@ use hyper::{Request, body::Bytes, header::HOST};
 use model::{
     NodeName, Revision, Timestamp,
     fencing::{Lease, LeaseAck, Roster, Testimony},
-};
-use node::{
-    DesiredState,
-    fencing::{Fence, LEASE, Poll, Witness},
 };
 use pki::{AskLimits, Identity};
 use rustls::ClientConfig;

@@ -1,13 +1,14 @@
 //! The folders of claims on the node and in its trash, kept in step with the volumes that the
-//! servers send. `node::trash` decides.
+//! servers send. `agent_core::trash` decides.
 
 use std::io;
 
-use model::{Objects, TrashedFolder, VolumeFolder};
-use node::{
-    trash::{self, Removal, Retention},
+use agent_core::{
+    trash,
+    trash::{Removal, Retention},
     volumes,
 };
+use model::{Objects, TrashedFolder, VolumeFolder};
 use tokio::task::spawn_blocking;
 
 use super::{claim_folders::ClaimFolders, clock, volume_limits::VolumeLimits};

@@ -65,6 +65,24 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    DesiredState, MachineFacts,
+    dns::{LISTEN_PORT, Resolvers, SearchPath},
+    encryption::Keyring,
+    files::{PodDns, node_resolv_conf, search_domains},
+    ingress::{INGRESS_CONDITION, Routes},
+    ipam::PodRange,
+    paths::Tunnel,
+    pods::Settings,
+    pressure::Condition,
+    routes::REACH_CONDITION,
+    rules,
+    rules::{HostPort, LocalPod},
+    services::is_of_service,
+    shutdown,
+    shutdown::PriorityGroup,
+    static_pod,
+};
 use axum::Router;
 use bollard::Docker;
 use futures_util::future::BoxFuture;
@@ -76,22 +94,6 @@ use k8s_openapi::api::{
 use model::{
     Cidr, Key, NodeName, Object, Objects, Revision, SIZES_CONDITION, Timestamp,
     session::{Hello, ObservedEvent, ObservedPod, STATIC_PODS, ToAgent, ToServer, Welcome},
-};
-use node::{
-    DesiredState, MachineFacts,
-    dns::{LISTEN_PORT, Resolvers, SearchPath},
-    encryption::Keyring,
-    files::{PodDns, node_resolv_conf, search_domains},
-    ingress::{INGRESS_CONDITION, Routes},
-    ipam::PodRange,
-    paths::Tunnel,
-    pods::Settings,
-    pressure::Condition,
-    routes::REACH_CONDITION,
-    rules::{self, HostPort, LocalPod},
-    services::is_of_service,
-    shutdown::{self, PriorityGroup},
-    static_pod,
 };
 use pki::{ALPN_AGENT, ALPN_HTTP, KeyFiles};
 use tokio::{

@@ -9,6 +9,11 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    Assignment,
+    credentials::{CertificateNeed, Credential},
+    machine::Error,
+};
 use k8s_openapi::{
     ByteString,
     api::{
@@ -17,11 +22,6 @@ use k8s_openapi::{
     },
 };
 use model::Timestamp;
-use node::{
-    Assignment,
-    credentials::{CertificateNeed, Credential},
-    machine::Error,
-};
 use openssl::{
     ec::{EcGroup, EcKey},
     error::ErrorStack,

@@ -2,10 +2,10 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use agent_core::probe::{Action, Outcome};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, body::Bytes};
 use hyper_util::rt::TokioIo;
-use node::probe::{Action, Outcome};
 use tokio::net::TcpStream;
 
 use super::grpc;

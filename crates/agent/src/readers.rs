@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use agent_core::machine::Error;
 use axum::{
     Extension,
     extract::{Request, State},
@@ -18,7 +19,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use model::NodeName;
-use node::machine::Error;
 use pki::Identity;
 use serde_json::json;
 use sha2::{Digest, Sha256};

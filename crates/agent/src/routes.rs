@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
-use model::Cidr;
-use node::{
+use agent_core::{
     encryption::Slot,
     paths::Path,
     routes::{Change, Entry, Hop, Routes, diff},
 };
+use model::Cidr;
 use serde::Deserialize;
 
 use super::{

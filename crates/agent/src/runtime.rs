@@ -7,9 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::stream::BoxStream;
-pub use ingress::stream::Duplex;
-use node::{
+use agent_core::{
     Assignment,
     credentials::{Credential, CredentialNeed},
     machine::{Error, FoundImage, MachinePod, Make},
@@ -18,6 +16,8 @@ use node::{
     resources::Limits,
     streams::{Command, Size, log::Filter},
 };
+use futures_util::stream::BoxStream;
+pub use ingress::stream::Duplex;
 
 /// The options of a request for a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use node::DesiredState;
+use agent_core::DesiredState;
 
 use super::cache::Cache;
 

@@ -3,6 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use agent_core::{
+    pods::Missing,
+    streams::{log::Filter, multiplex::Source},
+};
 use axum::{
     Extension, Json, Router,
     body::Body,
@@ -19,10 +23,6 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use model::Timestamp;
-use node::{
-    pods::Missing,
-    streams::{log::Filter, multiplex::Source},
-};
 use pki::{Identity, identity};
 use rustls::ServerConfig;
 use serde::Deserialize;

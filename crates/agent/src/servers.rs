@@ -2,14 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use hyper::{Method, Request, body::Bytes, header::CONTENT_TYPE};
-use k8s_openapi::api::authentication::v1::TokenRequest;
-use model::Timestamp;
-use node::{
+use agent_core::{
     Assignment,
     credentials::{Credential, CredentialNeed},
     machine::Error,
 };
+use hyper::{Method, Request, body::Bytes, header::CONTENT_TYPE};
+use k8s_openapi::api::authentication::v1::TokenRequest;
+use model::Timestamp;
 use pki::AskLimits;
 use rustls::ClientConfig;
 use serde_json::{Value, json};

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
+use agent_core::static_pod;
 use model::{NodeName, Object, text};
-use node::static_pod;
 
 /// The pods of a folder, and the problems in its files, each with the file's path. A folder that
 /// does not exist has no pods.

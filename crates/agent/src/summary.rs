@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use agent_core::NodeFacts;
 use model::{
     Timestamp,
     session::{NodeUsage, Use},
 };
-use node::NodeFacts;
 use serde_json::{Value, json};
 
 use super::usage::Usage;

@@ -2,13 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use agent_core::seen::labels;
 use bollard::{
     Docker,
     models::{ContainerNetworkStats, ContainerSummary},
     query_parameters::{ListContainersOptionsBuilder, StatsOptionsBuilder},
 };
 use futures_util::StreamExt;
-use node::seen::labels;
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},

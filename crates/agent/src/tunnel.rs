@@ -13,8 +13,8 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{paths::TUNNEL_PORT, routes::Peers};
 use model::Cidr;
-use node::{paths::TUNNEL_PORT, routes::Peers};
 use serde::Deserialize;
 
 use super::{

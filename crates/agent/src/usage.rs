@@ -15,6 +15,11 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    pressure::{Signal, Supply},
+    probe::{Kind, Outcome},
+    rules::Refusals,
+};
 use bollard::{
     Docker,
     models::{ContainerBlkioStatEntry, ContainerStatsResponse},
@@ -24,11 +29,6 @@ use futures_util::StreamExt;
 use ingress::{Counts, Series};
 use k8s_openapi::api::core::v1::PodStatus;
 use model::Timestamp;
-use node::{
-    pressure::{Signal, Supply},
-    probe::{Kind, Outcome},
-    rules::Refusals,
-};
 use tokio::{
     sync::{Mutex, watch},
     time::{Instant, timeout},
@@ -41,7 +41,7 @@ use super::{
     dns,
     traffic::{self, Traffic},
 };
-use node::MachineFacts;
+use agent_core::MachineFacts;
 
 /// The time for which a sample is reused: shorter than any usual scrape interval.
 const LOOK_KEPT: Duration = Duration::from_secs(5);

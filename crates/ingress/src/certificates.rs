@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, io, net::IpAddr, sync::Arc};
 
-use node::ingress::{Certificate, Routes, TlsSecret, host_of};
+use agent_core::ingress::{Certificate, Routes, TlsSecret, host_of};
 use rustls::{
     CertificateError, InconsistentKeys, ServerConfig,
     crypto::ring::default_provider,

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use agent_core::ingress::Route;
 use k8s_openapi::api::networking::v1::Ingress;
 use model::Key;
-use node::ingress::Route;
 
 use super::workers::Shards;
 

@@ -2,8 +2,7 @@
 
 use std::{
     borrow::Cow,
-    net::IpAddr,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicU16, AtomicUsize, Ordering},
@@ -11,6 +10,10 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    ingress,
+    ingress::{AuthRequest, Changes, Decision, ExternalAuth, Forward, host_of, normal_path},
+};
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Uri, Version,
     body::{Body, Incoming},
@@ -23,9 +26,6 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::networking::v1::Ingress;
-use node::ingress::{
-    self, AuthRequest, Changes, Decision, ExternalAuth, Forward, host_of, normal_path,
-};
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},

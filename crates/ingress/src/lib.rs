@@ -3,7 +3,7 @@
 //!
 //! In: [`Routes`]; new routes apply to new requests only. Out: a [`Report`] about the proxy's
 //! ports. The agent starts one proxy. Never here: a request to a server, or a decision;
-//! `node::ingress` says where a request goes.
+//! `agent_core::ingress` says where a request goes.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -54,8 +54,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use agent_core::ingress::Routes;
 use model::Cidr;
-use node::ingress::Routes;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use node::ingress::Network;
+use agent_core::ingress::Network;
 
 /// How the proxy treats all its clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

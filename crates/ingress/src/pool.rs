@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use agent_core::ingress::BackendProtocol;
 use futures_util::FutureExt;
 use hyper::{
     Request, Response,
@@ -20,7 +21,6 @@ use hyper::{
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use model::Cidr;
 use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
-use node::ingress::BackendProtocol;
 use rustls::pki_types::ServerName;
 use tokio::{
     net::{TcpSocket, TcpStream},

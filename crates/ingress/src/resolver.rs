@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use node::ingress::ExternalHost;
+use agent_core::ingress::ExternalHost;
 use tokio::{
     net::lookup_host,
     time::{Instant, timeout},

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use agent_core::ingress::{TlsFault, TlsReference, tls_references, tls_secret, validity};
 use model::{Key, Object, Objects, Timestamp, session::ObservedEvent};
-use node::ingress::{TlsFault, TlsReference, tls_references, tls_secret, validity};
 use rustls::InconsistentKeys;
 
 use crate::certificates;

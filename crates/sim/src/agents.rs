@@ -6,16 +6,16 @@ use std::{
     time::Duration,
 };
 
-use leader::{Reply, Session};
-use model::{
-    ClockStep, Labels, NodeName, Timestamp,
-    session::{ToAgent, ToServer},
-};
-use node::{
+use agent_core::{
     Step,
     credentials::Credential,
     machine::Error,
     pods::{Effect, Event},
+};
+use leader::{Reply, Session};
+use model::{
+    ClockStep, Labels, NodeName, Timestamp,
+    session::{ToAgent, ToServer},
 };
 use rand::Rng;
 

@@ -1,10 +1,10 @@
 //! The events of a world.
 
+use agent_core::pods::Effect;
 use model::{
     NodeName, Revision,
     session::{ToAgent, ToServer},
 };
-use node::pods::Effect;
 use state::{Entry, Outcome};
 
 use super::{history::Deed, machine::Ending};

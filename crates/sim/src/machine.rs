@@ -6,14 +6,14 @@ use std::{
     time::Duration,
 };
 
-use model::Timestamp;
-use node::{
+use agent_core::{
     Assignment, Step,
     ipam::Addresses,
     machine::{Error, FoundImage, MachinePod, Make},
     probe::{Kind, Outcome},
     seen::{Container, Exit, Sandbox, State},
 };
+use model::Timestamp;
 
 use super::storage::Storage;
 

@@ -6,6 +6,13 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    DesiredState, MachineFacts, NodeFacts,
+    fencing::{Fence, FenceRecord, LEASE, Poll},
+    files::PodDns,
+    ipam::PodRange,
+    pods::{Effect, Event, Pods, Settings},
+};
 use k8s_openapi::{
     api::core::v1::{Node as CoreNode, NodeStatus, NodeSystemInfo, Pod},
     apimachinery::pkg::apis::meta::v1::Time,
@@ -14,13 +21,6 @@ use model::{
     Clocks, Key, Labels, NodeName, Object, Revision, Timestamp,
     fencing::{LeaseAck, Roster},
     session::{Hello, ObservedPod, ToAgent, ToServer},
-};
-use node::{
-    DesiredState, MachineFacts, NodeFacts,
-    fencing::{Fence, FenceRecord, LEASE, Poll},
-    files::PodDns,
-    ipam::PodRange,
-    pods::{Effect, Event, Pods, Settings},
 };
 
 use super::{machine::Machine, world::START};

@@ -5,13 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use agent_core::{Assignment, machine::Error, trash, trash::Retention, volumes::Source};
 use model::{Objects, Timestamp, TrashedFolder, VolumeFolder};
-use node::{
-    Assignment,
-    machine::Error,
-    trash::{self, Retention},
-    volumes::Source,
-};
 
 /// The rows of a folder: for each, the name of the pod that wrote it.
 pub(super) type Rows = Vec<String>;

@@ -5,8 +5,8 @@
 
 use std::{fs, io, path::PathBuf};
 
+use agent_core::trash::Retention;
 use model::{CommitRange, Timestamp, TrashedFolder};
-use node::trash::Retention;
 
 use super::{ClaimFolders, Label, TRASH, absent_is_fine, rename};
 use crate::disk::{directory, names};

@@ -9,6 +9,9 @@ use std::{
     time::Duration,
 };
 
+use agent_core::dns::{
+    Answer, Data, Lookup, Question, Record as ZoneRecord, Resolvers, TTL_SECONDS, Zone,
+};
 use hickory_proto::{
     op::{Header, Message, MessageType, OpCode, Query, ResponseCode},
     rr::{
@@ -16,9 +19,6 @@ use hickory_proto::{
         rdata::{A, AAAA, PTR, SOA, SRV},
     },
     serialize::binary::{BinDecodable, BinDecoder},
-};
-use node::dns::{
-    Answer, Data, Lookup, Question, Record as ZoneRecord, Resolvers, TTL_SECONDS, Zone,
 };
 use tokio::sync::watch;
 

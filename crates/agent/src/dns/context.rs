@@ -7,8 +7,8 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use agent_core::dns::SearchPath;
 use hickory_proto::op::ResponseCode;
-use node::dns::SearchPath;
 use tokio::sync::watch;
 
 /// The search paths of the node's pods, and the counts of answers.

@@ -5,11 +5,11 @@ mod engine;
 
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
+use agent_core::dns::{Resolvers, SearchPath, Zone};
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query},
     rr::{Name, RecordType},
 };
-use node::dns::{Resolvers, SearchPath, Zone};
 use serde_json::json;
 
 use super::{

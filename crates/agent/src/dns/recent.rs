@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use agent_core::dns::SearchPath;
 use hickory_proto::op::ResponseCode;
-use node::dns::SearchPath;
 use tokio::sync::watch;
 
 use super::{
@@ -89,7 +89,7 @@ impl RecentAnswers {
 
 #[cfg(test)]
 mod tests {
-    use node::dns::Resolvers;
+    use agent_core::dns::Resolvers;
 
     use super::{super::answer::NameServer, *};
 

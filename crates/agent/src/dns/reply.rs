@@ -2,11 +2,11 @@
 
 use std::io;
 
+use agent_core::dns::TTL_SECONDS;
 use hickory_proto::{
     op::{Message, MessageType, Query, ResponseCode},
     rr::{Name, RData, Record, RecordType, rdata::CNAME},
 };
-use node::dns::TTL_SECONDS;
 
 use super::{context::Source, resolver::edns};
 

@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
+use agent_core::dns::Lookup;
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::Name,
 };
-use node::dns::Lookup;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},

@@ -2,6 +2,17 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use agent_core::{
+    Assignment, ContainerSpec,
+    assignment::{Device, Mount, VolumeImage},
+    machine::{Error, Make},
+    registry::{Login, TOKEN_USER, host_of},
+    resources,
+    resources::Limits,
+    sandbox::{NetworkMode, Users},
+    seen::labels,
+    volumes::{HostKind, Source},
+};
 use bollard::{
     auth::DockerCredentials,
     models::{
@@ -10,16 +21,6 @@ use bollard::{
         MountBindOptions, MountBindOptionsPropagationEnum, MountImageOptions, MountType,
         MountVolumeOptions, MountVolumeOptionsDriverConfig, NetworkingConfig,
     },
-};
-use node::{
-    Assignment, ContainerSpec,
-    assignment::{Device, Mount, VolumeImage},
-    machine::{Error, Make},
-    registry::{Login, TOKEN_USER, host_of},
-    resources::{self, Limits},
-    sandbox::{NetworkMode, Users},
-    seen::labels,
-    volumes::{HostKind, Source},
 };
 
 use crate::{disk::Disk, image, network::cable};

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use agent_core::machine::Error;
 use bollard::query_parameters::{
     InspectContainerOptionsBuilder, ListImagesOptions, RemoveImageOptions,
 };
 use model::Timestamp;
-use node::machine::Error;
 
 use super::{CALL, LOOK, Machine};
 use crate::{image, upkeep::PulledImages};

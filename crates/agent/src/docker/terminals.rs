@@ -1,6 +1,6 @@
 //! Connections to processes and ports of containers. They use Docker's raw connection, and
-//! `node::streams` decodes its bytes. So every byte of a terminal arrives unchanged, and closing
-//! the sending side ends the input of the process.
+//! `agent_core::streams` decodes its bytes. So every byte of a terminal arrives unchanged, and
+//! closing the sending side ends the input of the process.
 
 use std::{
     io::ErrorKind,
@@ -8,6 +8,10 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    machine::Error,
+    streams::{Command, Size},
+};
 use bollard::{
     exec::{CreateExecOptions, ResizeExecOptions},
     query_parameters::ResizeContainerTTYOptionsBuilder,
@@ -15,10 +19,6 @@ use bollard::{
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
-use node::{
-    machine::Error,
-    streams::{Command, Size},
-};
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
 

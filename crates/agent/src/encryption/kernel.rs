@@ -148,7 +148,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use node::encryption::PublicKey;
+    use agent_core::encryption::PublicKey;
 
     use super::*;
 

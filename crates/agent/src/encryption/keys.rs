@@ -8,9 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use agent_core::encryption::{PublicKey, Slot};
 use gotatun::x25519;
 use model::Timestamp;
-use node::encryption::{PublicKey, Slot};
 use serde::{Deserialize, Serialize};
 
 use super::Error;

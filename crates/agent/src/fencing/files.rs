@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
+use agent_core::fencing::{Fence, FenceRecord, uptime_at};
 use model::{Clocks, Revision, Timestamp, fencing::Roster};
-use node::fencing::{Fence, FenceRecord, uptime_at};
 use pki::write_private;
 use serde::{Deserialize, Serialize};
 
@@ -101,8 +101,8 @@ fn logged<T>(result: io::Result<T>, path: &Path) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
+    use agent_core::fencing::LEASE;
     use model::NodeName;
-    use node::fencing::LEASE;
 
     use super::*;
 

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, io::ErrorKind, net::Ipv4Addr};
 
-use k8s_openapi::api::core::v1::Service;
-use model::Object;
-use node::{
+use agent_core::{
     balancer::HealthCheck,
     rules::{Family, ProxyMode},
 };
+use k8s_openapi::api::core::v1::Service;
+use model::Object;
 use serde_json::{Value, json};
 
 use super::{

@@ -2,9 +2,9 @@
 
 use std::{fs, net::Ipv4Addr, path::Path, process::Command};
 
+use agent_core::rules::Facts;
 use bollard::Docker;
 use model::{NodeName, Revision};
-use node::rules::Facts;
 use tokio::time::timeout;
 
 use super::{

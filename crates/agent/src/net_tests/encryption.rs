@@ -8,12 +8,12 @@ use std::{
     time::Duration,
 };
 
+use agent_core::encryption::{Keyring, Slot};
 use model::{Revision, Timestamp};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, setsockopt, socket,
     sockopt::RcvBufForce,
 };
-use node::encryption::{Keyring, Slot};
 use tokio::time::timeout;
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::{io::ErrorKind, net::Ipv4Addr};
 
+use agent_core::rules::{Facts, Family, HostPort, build, host_ports};
 use k8s_openapi::api::core::v1::Pod;
-use node::rules::{Facts, Family, HostPort, build, host_ports};
 use serde_json::json;
 
 use super::{

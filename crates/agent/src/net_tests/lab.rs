@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
+use agent_core::rules::{Facts, Family, ProxyMode, SERVICE_NAME_LABEL};
 use model::{Cidr, NodeName, Object};
-use node::rules::{Facts, Family, ProxyMode, SERVICE_NAME_LABEL};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

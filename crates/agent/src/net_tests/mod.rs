@@ -18,18 +18,18 @@ use std::{
     time::Duration,
 };
 
+use agent_core::{
+    dns::{LISTEN_PORT, Resolvers, Zone},
+    paths::Tunnel,
+    routes::{Entry, Hop, Routes},
+    rules::{Facts, Family, Program, ProxyMode, build, stale},
+};
 use expect_test::expect;
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query},
     rr::{Name, RecordType},
 };
 use model::{Object, Revision, Timestamp};
-use node::{
-    dns::{LISTEN_PORT, Resolvers, Zone},
-    paths::Tunnel,
-    routes::{Entry, Hop, Routes},
-    rules::{Facts, Family, Program, ProxyMode, build, stale},
-};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -2,8 +2,8 @@
 
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
+use agent_core::rules::{Family, ProxyMode};
 use model::Object;
-use node::rules::{Family, ProxyMode};
 use proptest::{
     bool::ANY,
     collection::vec,

@@ -9,8 +9,8 @@ use std::{
 };
 
 use admission::network::{Connection, refusals, resolved};
+use agent_core::rules::{Facts, Family, LocalPod, build};
 use k8s_openapi::api::{core::v1::Pod, networking::v1::NetworkPolicy};
-use node::rules::{Facts, Family, LocalPod, build};
 use serde_json::{Value, json};
 use testutil::Cluster;
 

@@ -2,8 +2,8 @@
 
 use std::{io::ErrorKind, net::Ipv4Addr};
 
+use agent_core::rules::{Facts, Family, LocalPod, build};
 use k8s_openapi::api::{core::v1::Pod, networking::v1::NetworkPolicy};
-use node::rules::{Facts, Family, LocalPod, build};
 use serde_json::json;
 
 use super::{

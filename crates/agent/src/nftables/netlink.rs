@@ -2,6 +2,10 @@
 
 use std::io;
 
+use agent_core::rules::{
+    Family,
+    nftables::{Data, ElementChanges, TABLE_NAME},
+};
 use netlink_packet_core::{
     NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };
@@ -15,10 +19,6 @@ use netlink_packet_netfilter::{
 };
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_NETFILTER};
 use nix::sys::socket::{getsockopt, setsockopt, sockopt};
-use node::rules::{
-    Family,
-    nftables::{Data, ElementChanges, TABLE_NAME},
-};
 
 /// Most elements in one message: an attribute of netlink has 64 KiB, and an element takes up to 100
 /// bytes.

@@ -5,7 +5,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use node::{
+use agent_core::{
     rules::{Facts, Family, Renderer, UdpFronts, stale},
     services::Services,
 };

@@ -19,17 +19,18 @@ use std::{
     time::Duration,
 };
 
-use k8s_openapi::api::core::v1::Node;
-use model::{Cidr, Objects, Revision, Timestamp};
-use node::{
+use agent_core::{
     balancer::{health_checks, held, held_for_gateways, own_address},
     dns::{Resolvers, Zone},
     encryption::{Keyring, Protection, closed_ranges, protections},
-    paths::{self, Path, Summary, Tunnel},
+    paths,
+    paths::{Path, Summary, Tunnel},
     routes::{Peers, ipv6_routes, plan, refusal_of_strangers},
     rules::{Facts, Family, HostPort, LocalPod, NameServers, zone},
     services::{ServiceObjects, Services},
 };
+use k8s_openapi::api::core::v1::Node;
+use model::{Cidr, Objects, Revision, Timestamp};
 use tokio::{
     sync::{Notify, watch},
     task::JoinHandle,
@@ -410,7 +411,7 @@ impl Loop {
         };
         let used: BTreeMap<Cidr, Path> =
             peers.keys().filter_map(|range| Some((*range, path_of(*range)?))).collect();
-        let mut want = node::routes::routes(&peers, tunnel, path_of);
+        let mut want = agent_core::routes::routes(&peers, tunnel, path_of);
         if self.config.encryption.is_required {
             want.extend([refusal_of_strangers(self.config.facts.cluster_cidr)]);
         }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hyper::body::Bytes;
-use node::{
+use agent_core::{
     machine::Error,
     streams::{
         Command, Size, StreamEnd,
         multiplex::{Frames, Source},
     },
 };
+use hyper::body::Bytes;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::mpsc,

@@ -3,8 +3,8 @@
 //!
 //! In: a request on the agent's TLS port that asks for an upgrade. Out: the input and outputs of a
 //! process, or a port of the pod, in the client's protocol. Called by `agent::serve`.
-//! `node::streams` reads and writes the protocols; this module only copies the bytes. Never here:
-//! the caller's rights, which servers have already checked.
+//! `agent_core::streams` reads and writes the protocols; this module only copies the bytes. Never
+//! here: the caller's rights, which servers have already checked.
 //!
 //! Each stream has a few buffers of [`CHUNK_BYTES`] for each channel. When a reader stops reading,
 //! the writer is stopped too, and no more bytes are buffered.

@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use agent_core::{
+    pods::{Missing, PodTarget},
+    streams::{
+        Command,
+        channels::{COMMAND_PROTOCOLS, FORWARD_PROTOCOLS, PORTS_MAX, Packing, TUNNEL_PROTOCOL},
+        spdy::UPGRADE,
+    },
+};
 use axum::{
     Router,
     body::Body,
@@ -12,14 +20,6 @@ use axum::{
 };
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use node::{
-    pods::{Missing, PodTarget},
-    streams::{
-        Command,
-        channels::{COMMAND_PROTOCOLS, FORWARD_PROTOCOLS, PORTS_MAX, Packing, TUNNEL_PROTOCOL},
-        spdy::UPGRADE,
-    },
-};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{

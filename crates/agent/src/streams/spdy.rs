@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use hyper::body::Bytes;
-use node::streams::{
+use agent_core::streams::{
     Sizes, StreamEnd,
     multiplex::Source,
     spdy::{Decoder, Encoder, Event, Reset, StreamId},
 };
+use hyper::body::Bytes;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::mpsc,

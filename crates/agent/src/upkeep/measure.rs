@@ -7,12 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use k8s_openapi::api::core::v1::Pod;
-use nix::sys::statvfs::statvfs;
-use node::{
+use agent_core::{
     eviction::PodUse,
     pressure::{Signal, Supply},
 };
+use k8s_openapi::api::core::v1::Pod;
+use nix::sys::statvfs::statvfs;
 
 use crate::{docker::Machine, usage::Usage};
 

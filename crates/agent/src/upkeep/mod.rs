@@ -1,6 +1,6 @@
 //! Keeps the node from running out of memory, disk space and process ids: measures the free
-//! amounts, and carries out the decisions of `node::pressure`, `node::eviction` and
-//! `node::image_sweep`.
+//! amounts, and carries out the decisions of `agent_core::pressure`, `agent_core::eviction` and
+//! `agent_core::image_sweep`.
 //!
 //! In: the node's pods and the machine's counts. Out: evictions for the driver of pods, removals of
 //! images and of deleted volumes, and the node's conditions ([`Upkeep::conditions`]). Checks never
@@ -17,14 +17,15 @@ use std::{
     time::Duration,
 };
 
-use k8s_openapi::api::core::v1::Pod;
-use model::Timestamp;
-use node::{
-    eviction::{self, Eviction, PodUse},
+use agent_core::{
+    eviction,
+    eviction::{Eviction, PodUse},
     image_sweep::{ImageRules, ImageUses},
     pressure::{Condition, EvictionRules, HARD_GRACE, Pressure, Shortage, Signal, Supply},
     trash::Retention,
 };
+use k8s_openapi::api::core::v1::Pod;
+use model::Timestamp;
 use supervisor::CriticalTasks;
 use tokio::{
     sync::{Notify, watch},

@@ -11,8 +11,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use agent_core::{image_sweep::StoredImage, machine::Error};
 use model::Timestamp;
-use node::{image_sweep::StoredImage, machine::Error};
 
 use crate::{disk::replace, docker::Machine};
 

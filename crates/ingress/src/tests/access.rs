@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use agent_core::ingress::Network;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::FutureExt;
 use hyper::{Response, StatusCode, body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use model::Timestamp;
-use node::ingress::Network;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
 use serde_json::{Value, json};
 use tokio::{

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
+use agent_core::ingress::Routes;
 use http_body_util::{BodyExt, Full};
 use hyper::{
     Request, Response, StatusCode,
@@ -10,7 +11,6 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use model::{Object, Objects};
-use node::ingress::Routes;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;

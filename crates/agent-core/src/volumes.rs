@@ -540,8 +540,7 @@ fn host_path(path: &str, kind: &str) -> Result<Source, String> {
 #[cfg(test)]
 mod tests {
     use expect_test::{Expect, expect};
-    use model::Object;
-    use model::{NodeName, Timestamp};
+    use model::{NodeName, Object, Timestamp};
     use serde_json::{Value, json};
 
     use super::*;

@@ -83,7 +83,7 @@ impl Contents {
     }
 
     /// Adds the maps, sets, elements and chains of another table.
-    pub(in super::super) fn add(&mut self, other: &Contents) {
+    pub(in crate::rules) fn add(&mut self, other: &Contents) {
         for (name, added) in &other.collections {
             if !self.collections.contains_key(name) {
                 self.collections.insert(name.clone(), added.clone());
@@ -98,7 +98,7 @@ impl Contents {
 
     /// Removes the elements and chains of another table, and its sets of clients, but not what
     /// others need of [`shareable`](Self::shareable).
-    pub(in super::super) fn subtract(
+    pub(in crate::rules) fn subtract(
         &mut self,
         other: &Contents,
         is_needed: impl Fn(&str) -> bool,
@@ -116,7 +116,7 @@ impl Contents {
     }
 
     /// The chains and elements that tables of different Services may have alike.
-    pub(in super::super) fn shareable(&self) -> impl Iterator<Item = &str> {
+    pub(in crate::rules) fn shareable(&self) -> impl Iterator<Item = &str> {
         let hairpin = self.collections.get("hairpin").into_iter();
         let hairpin = hairpin.flat_map(|set| set.elements.keys().map(String::as_str));
         self.chains.keys().map(SmolStr::as_str).chain(hairpin)

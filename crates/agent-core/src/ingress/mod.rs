@@ -46,10 +46,11 @@ pub use backends::ExternalHost;
 pub use decide::{Answer, AuthRequest, Decision, Forward};
 pub use gateway::{Changes, Mirror};
 pub use hosts::host_of;
-pub use kinds::gateway::{Header, HeaderChanges};
 pub use kinds::{
     BackendProtocol, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network, TlsFault,
-    TlsSecret, tls_secret, validity,
+    TlsSecret,
+    gateway::{Header, HeaderChanges},
+    tls_secret, validity,
 };
 pub use login::{PasswordCheck, Users};
 pub use paths::normal_path;
