@@ -76,7 +76,7 @@ pub(super) fn run(verb: &Verb, cli: &Command) -> Result<(), Error> {
 
 fn gateway_crds() -> Result<String, Error> {
     let document = |crd: Value| serde_yaml::to_string(&crd).map(|text| format!("---\n{text}"));
-    let documents = kinds::gateway::built_in_definitions().map(document);
+    let documents = kinds::networking::gateway::built_in_definitions().map(document);
     documents.collect::<Result<_, _>>().map_err(|e| Error::ours(e.to_string()))
 }
 

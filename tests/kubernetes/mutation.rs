@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use mainstay::kinds::types::{self, Field, Type};
+use mainstay::kinds::codec::{
+    types,
+    types::{Field, Type},
+};
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Map, Value, json};
 

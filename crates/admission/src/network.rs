@@ -23,8 +23,8 @@ use k8s_openapi::{
     },
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
-pub use kinds::isolation::addresses;
-use kinds::isolation::{Direction, isolates, named_port, selects};
+pub use kinds::networking::isolation::addresses;
+use kinds::networking::isolation::{Direction, isolates, named_port, selects};
 use model::{Cidr, Object, Selector};
 use state::View;
 

@@ -8,7 +8,7 @@ use k8s_openapi::api::admissionregistration::v1::{
     MatchResources, MutatingWebhook, MutatingWebhookConfiguration, NamedRuleWithOperations,
     ValidatingWebhook, ValidatingWebhookConfiguration, WebhookClientConfig,
 };
-use kinds::{KindInfo, json_patch::Patcher, meets_conditions};
+use kinds::{KindInfo, codec::json_patch::Patcher, meets_conditions};
 use model::{GroupKind, Object};
 use serde_json::{Value, json};
 use state::View;

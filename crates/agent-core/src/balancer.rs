@@ -13,7 +13,7 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
-use kinds::{INGRESS_CONDITION, gateway::Gateway};
+use kinds::{INGRESS_CONDITION, networking::gateway::Gateway};
 use model::{NodeName, fnv1a};
 
 use super::{
@@ -227,7 +227,8 @@ mod tests {
 
     #[test]
     fn the_address_of_a_gateway_is_held_by_a_node_with_a_proxy() {
-        let condition = json!({ "type": kinds::gateway::DEDICATED_ADDRESS, "status": "True" });
+        let condition =
+            json!({ "type": kinds::networking::gateway::DEDICATED_ADDRESS, "status": "True" });
         let status = json!({ "addresses": [{ "value": "192.0.2.9" }], "conditions": [condition] });
         let gateway: Gateway = serde_json::from_value(json!({ "status": status })).unwrap();
         for edge in 0..2 {

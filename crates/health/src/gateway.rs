@@ -1,6 +1,6 @@
 //! The health of Gateways and their routes, from the conditions that their controller wrote.
 
-use kinds::gateway::{DEDICATED_ADDRESS, Gateway, GrpcRoute, HttpRoute};
+use kinds::networking::gateway::{DEDICATED_ADDRESS, Gateway, GrpcRoute, HttpRoute};
 use model::Object;
 use serde_json::Value;
 

@@ -7,201 +7,133 @@
 //! controllers. Never touches State, clocks or the network: the caller adds allocated addresses,
 //! uids, names and times.
 
-mod admission_policy;
-mod affinity;
-mod ailment;
-mod all;
-mod amount;
-mod api_access;
-mod api_service;
-mod binding;
-mod certificate;
-mod component_status;
-mod config_map;
-mod container;
-mod cron_job;
-mod csi;
-mod custom;
-mod custom_resource_definition;
-mod daemon_set;
-mod decode;
-mod definition_mistakes;
-mod definitions;
-mod deployment;
-mod deployment_hash;
-mod device;
-mod disruption_budget;
-mod dns_service;
-mod endpoint_slice;
-mod endpoints;
-mod environment;
-mod event;
-mod extension_server;
-mod external_name;
-mod field;
-mod flow;
-pub mod gateway;
-mod horizontal_autoscaler;
-mod inert;
-mod info;
-mod ingress;
-mod ingress_access;
-mod ingress_annotations;
-mod ingress_beta;
-mod ingress_hosts;
-mod ingress_key;
-mod ingress_paths;
-mod ingress_settings;
-mod ingress_tls;
-pub mod isolation;
-mod job;
-mod job_policy;
-mod job_selector;
-pub mod json_patch;
-mod label_query;
-mod lease;
-mod limit_range;
-mod load_balancer;
-mod manifest;
+mod admission;
+mod apiextensions;
+mod apiregistration;
+mod apps;
+mod autoscaling;
+mod batch;
+mod certificates;
+pub mod codec;
+mod coordination;
+mod core;
+mod flowcontrol;
+mod mainstay_io;
 mod meta;
-mod mount;
-mod mutation_rules;
-mod names;
-mod namespace;
-mod network_policy;
-mod node;
-mod order;
-mod own;
-mod persistent_volume;
-mod persistent_volume_claim;
-mod pod;
-mod pod_defaults;
-mod pod_spec;
-mod pod_template;
-mod policy_rules;
-mod priority_class;
-mod probe;
-mod projected;
+pub mod networking;
+mod policy;
 mod rbac;
 mod registry;
-mod replica_set;
-mod replication_controller;
-mod resource_quota;
-mod resources;
-mod rest;
+mod resource;
 mod runtime_class;
-mod schedule;
-mod schema;
-mod schemas;
-mod secret;
-mod security;
-mod served;
-mod service;
-mod service_account;
-mod service_cidr;
-mod signing_request;
-mod stateful_set;
-mod storage_class;
-mod storage_version_migration;
-mod structural;
+mod scheduling;
+mod storage;
 pub mod table;
-mod tally;
 #[cfg(test)]
 mod tests;
-mod tidy;
-mod typed;
-pub mod types;
-mod unit;
-mod unstored;
-mod unsupported;
 pub mod usage;
-mod volume;
-mod volume_source;
-mod webhook;
-mod workload;
-mod write;
 
-pub use ailment::{Ailment, ailment, steady};
-pub use all::{Kinds, ServedKind};
-pub use api_access::{
-    MIRROR, MIRRORS_NAMESPACE, PARTS, give_api_access, is_part_pod, renamed_pod, unplace,
+pub use admission::{
+    mutation_rules::{Merge, MutationRules},
+    policy_rules::{Objection, PolicyRules, Sight, meets_conditions},
 };
-pub use api_service::{METRICS_API_SERVICE, group_priority, group_versions};
-pub use binding::{
-    BIND_COMPLETED, BOUND_BY_CONTROLLER, changes_only_binding, drop_binding, drop_claim_uid,
+pub use apiextensions::{
+    custom::{
+        CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup, new_object_mistakes,
+    },
+    definition_errors::new_definition_mistakes,
 };
-pub use container::of_ephemeral;
-pub use cron_job::is_run_of;
-pub use custom::{
-    CLEANUP, Conversion, ScalePaths, accept_names, mark_for_cleanup, new_object_mistakes,
+pub use apiregistration::{
+    api_service::{METRICS_API_SERVICE, group_priority, group_versions},
+    extension_server::{
+        API_AVAILABLE, API_LOCAL, ExtensionServer, api_availability, is_extension_available,
+    },
 };
-pub use definition_mistakes::new_definition_mistakes;
-pub use definitions::{Definitions, each_subschema};
-pub use deployment_hash::template_hash;
-pub use dns_service::{DNS_LISTEN_PORT, DNS_SERVICE, DNS_SERVICE_LABEL, is_built_in_dns};
-pub use endpoint_slice::is_oversized_slice;
-pub use endpoints::endpoint_address;
-pub use extension_server::{
-    API_AVAILABLE, API_LOCAL, ExtensionServer, api_availability, is_extension_available,
+pub use apps::{
+    deployment_hash::template_hash,
+    workload::{is_workload, workloads},
 };
-pub use external_name::{external_name, may_alias, service_of_host};
-pub use field::{FieldError, Reason};
-pub use inert::{inert_fields, mounted_volumes};
-pub use info::{KindInfo, ServedAs, Strictness};
-pub use ingress::{
-    DEFAULT_CLASS_ANNOTATION, INGRESS_CONDITION, INGRESS_CONTROLLER, ingress_class,
-    ingress_secrets, is_own_ingress,
+pub use batch::{
+    cron::{Schedule, Zone},
+    cron_job::is_run_of,
+    job_selector::with_own_selector,
 };
-pub use ingress_access::{
-    Access, AuthUrl, ClientAuth, ClientAuthMode, ExternalAuth, Login, Network,
+pub use certificates::signing_request::Holder;
+pub use codec::{
+    manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values},
+    openapi::{Definitions, each_subschema},
+    schemas::{field_names, schemas},
+    write::{
+        Admitted, admit_built_in as admit, adopt, create_built_in as create, to_object, update,
+        update_status,
+    },
 };
-pub use ingress_annotations::IGNORED_ANNOTATIONS;
-pub use ingress_beta::modernize;
-pub use ingress_hosts::{ALLOWED_EXTERNAL_IPS, HostOwners, RESERVED_HOSTS};
-pub use ingress_paths::{ExpressionError, PathCompiler};
-pub use ingress_settings::{
-    AccessFault, Affinity, BackendProtocol, Canary, Cors, IngressSettings, ToHttps,
+pub use core::{
+    claim_binding::{
+        BIND_COMPLETED, BOUND_BY_CONTROLLER, changes_only_binding, drop_binding, drop_claim_uid,
+    },
+    dns_service::{DNS_LISTEN_PORT, DNS_SERVICE, DNS_SERVICE_LABEL, is_built_in_dns},
+    endpoints::endpoint_address,
+    external_name::{external_name, may_alias, service_of_host},
+    load_balancer::{needs_too_many_rules, requested_addresses, source_ranges},
+    node::{REACH_CONDITION, REACHES_DIRECTLY},
+    pod::{
+        api_access::{
+            MIRROR, MIRRORS_NAMESPACE, PARTS, give_api_access, is_part_pod, renamed_pod, unplace,
+        },
+        container::of_ephemeral,
+        defaults::is_same_template,
+        only_by_own_path, qos_class, refused_at,
+        waiting_reason::{Ailment, ailment, steady},
+    },
+    service::{ip_family, needs_cluster_ip, needs_node_ports},
+    volume_source::nfs_host,
 };
-pub use ingress_tls::{TlsFault, TlsSecret, acme_answers, tls_hosts, tls_secret, validity};
-pub use job_selector::with_own_selector;
-pub use label_query::{LabelQueryError, parse_label_query};
-pub use load_balancer::{needs_too_many_rules, requested_addresses, source_ranges};
-pub use manifest::{LAST_APPLIED, as_manifest, serves_program, with_notes, without_values};
-pub use mutation_rules::{Merge, MutationRules};
-pub use node::{REACH_CONDITION, REACHES_DIRECTLY};
-pub use order::{
-    Apply, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, order, order_faults,
+pub use mainstay_io::{
+    API_VERSION, Commit, CommitChanges, CommitFailure, CommitHold, CommitPurpose, CommitRollout,
+    CommitSpec, CommitState, CommitStatus, CommitTimings, Freeze, FreezeSpec, GROUP, GitReference,
+    GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus, NoticeKind, OnFailure,
+    PathDeadline, PruneSpec, RestoredVolume, RevertState, RolloutState, UnpushedCommit,
+    UnpushedCommits, VerifyMode, VerifySpec,
+    commit_counts::{COMMIT_SECONDS, CommitTally},
+    order::{
+        Apply, HOOK_SCOPE, Hook, HookPhase, ORDER_SCOPE, Order, OrderFault, order, order_faults,
+    },
+    unit::{Atomic, GitSourceUnits},
 };
-pub use own::{
-    API_VERSION, Commit, CommitChanges, CommitFailure, CommitHold, CommitSpec, CommitState,
-    CommitStatus, CommitTimings, Freeze, FreezeSpec, GROUP, GitReference, GitSource,
-    GitSourceJudged, GitSourceSpec, GitSourceStatus, NoticeKind, OnFailure, PathDeadline,
-    PruneSpec, RestoredVolume, RevertState, VerifyMode, VerifySpec,
+pub use meta::{
+    field::{FieldError, Reason},
+    label_query::{LabelQueryError, parse_label_query},
 };
-pub use own::{CommitPurpose, CommitRollout, RolloutState, UnpushedCommit, UnpushedCommits};
-pub use pod::{only_by_own_path, qos_class, refused_at};
-pub use pod_defaults::is_same_template;
-pub use policy_rules::{Objection, PolicyRules, Sight, meets_conditions};
-pub use priority_class::SYSTEM_PRIORITY_CLASSES;
-pub use registry::{lookup, lookup_resource, registry};
-pub use rest::{PatchForm, Subresource};
-pub use schedule::{Schedule, Zone};
-pub use schemas::{field_names, schemas};
-pub use service::{ip_family, needs_cluster_ip, needs_node_ports};
-pub use signing_request::Holder;
-pub use tally::{COMMIT_SECONDS, CommitTally};
-pub use unit::{Atomic, GitSourceUnits};
-pub use unstored::{ANSWERED, ContainerMetrics, METRICS, NodeMetrics, PodMetrics, VirtualResource};
-pub use unsupported::{is_kubernetes_group, known_kubernetes_kind, unsupported};
-pub use volume_source::nfs_host;
-pub use workload::{is_workload, workloads};
-pub use write::{
-    Admitted, admit_built_in as admit, adopt, create_built_in as create, to_object, update,
-    update_status,
+pub use networking::{
+    endpoint_slice::is_oversized_slice,
+    ingress::{
+        DEFAULT_CLASS_ANNOTATION, INGRESS_CONDITION, INGRESS_CONTROLLER,
+        access::{Access, AuthUrl, ClientAuth, ClientAuthMode, ExternalAuth, Login, Network},
+        annotations::IGNORED_ANNOTATIONS,
+        beta::modernize,
+        hosts::{ALLOWED_EXTERNAL_IPS, HostOwners, RESERVED_HOSTS},
+        ingress_class, ingress_secrets, is_own_ingress,
+        paths::{ExpressionError, PathCompiler},
+        settings::{
+            AccessFault, Affinity, BackendProtocol, Canary, Cors, IngressSettings, ToHttps,
+        },
+        tls::{TlsFault, TlsSecret, acme_answers, tls_hosts, tls_secret, validity},
+    },
 };
+pub use registry::{
+    all::{Kinds, ServedKind},
+    inert::{inert_fields, mounted_volumes},
+    info::{KindInfo, ServedAs, Strictness},
+    lookup, lookup_resource, registry,
+    rest::{PatchForm, Subresource},
+    unstored::{ANSWERED, ContainerMetrics, METRICS, NodeMetrics, PodMetrics, VirtualResource},
+    unsupported::{is_kubernetes_group, known_kubernetes_kind, unsupported},
+};
+pub use scheduling::SYSTEM_PRIORITY_CLASSES;
 
-use field::Check;
 use k8s_openapi::{Metadata, Resource, apimachinery::pkg::apis::meta::v1::ObjectMeta};
+use meta::field::Check;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

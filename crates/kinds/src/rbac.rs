@@ -5,7 +5,12 @@ use k8s_openapi::api::rbac::v1::{
 };
 use serde_json::Value;
 
-use super::{Kind, field::Check, meta, names, pod_defaults::fill};
+use super::{
+    Kind,
+    core::pod::defaults::fill,
+    meta,
+    meta::{field::Check, names},
+};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const SERVICE_ACCOUNT: &str = "ServiceAccount";

@@ -3,13 +3,18 @@
 use k8s_openapi::api::node::v1::RuntimeClass;
 use model::Quantity;
 
-use super::{Kind, amount, field::Check, meta, names, pod_spec, resources};
+use super::{
+    Kind,
+    core::pod::{resources, spec},
+    meta,
+    meta::{field::Check, names, quantity},
+};
 
 impl Kind for RuntimeClass {
     const QUANTITIES: &'static [&'static str] = &["podFixed"];
 
     fn default_fields(&mut self) {
-        amount::round(self.overhead.as_mut().and_then(|o| o.pod_fixed.as_mut()));
+        quantity::round(self.overhead.as_mut().and_then(|o| o.pod_fixed.as_mut()));
     }
 
     fn validate(&self, check: &mut Check) {
@@ -31,7 +36,7 @@ impl Kind for RuntimeClass {
         let tolerations = scheduling.tolerations.as_deref().unwrap_or_default();
         for (i, toleration) in tolerations.iter().enumerate() {
             let at = format!("scheduling.tolerations[{i}]");
-            pod_spec::validate_toleration(&at, toleration, check);
+            spec::validate_toleration(&at, toleration, check);
             if tolerations[..i].contains(toleration) {
                 check.duplicate(at, toleration);
             }

@@ -6,7 +6,7 @@ use admission::{
 };
 use health::pods_of;
 use k8s_openapi::api::core::v1::Pod;
-use kinds::isolation::Direction;
+use kinds::networking::isolation::Direction;
 use model::Object;
 use state::View;
 

@@ -9,7 +9,7 @@ use k8s_openapi::api::{
     networking::v1::{Ingress, NetworkPolicy},
     rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, Subject},
 };
-use kinds::{GitSource, HostOwners, gateway::HttpRoute};
+use kinds::{GitSource, HostOwners, networking::gateway::HttpRoute};
 use model::{MAIN_SOURCE, Object, Seal};
 use serde::{Deserialize, Serialize};
 use state::View;

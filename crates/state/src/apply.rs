@@ -414,7 +414,7 @@ impl State {
         };
         let is_definition = key.is::<CustomResourceDefinition>()
             && !live.is_terminating()
-            && !kinds::gateway::is_served_without(&key.name);
+            && !kinds::networking::gateway::is_served_without(&key.name);
         if grace == 0 && !has_finalizers(&live.value()) && !is_definition {
             self.remove(key);
             return Ok(());

@@ -1,8 +1,8 @@
 //! Chooses the ClusterIPs of a Service: one for each address family that the Service has.
 //!
 //! `ipFamilyPolicy` and `ipFamilies` say which families these are, by the rules of Kubernetes
-//! (kubernetes.io/docs/concepts/services-networking/dual-stack). `kinds::service` has checked that
-//! the fields fit together; here they meet the ranges of the cluster.
+//! (kubernetes.io/docs/concepts/services-networking/dual-stack). `kinds::core::service` has checked
+//! that the fields fit together; here they meet the ranges of the cluster.
 
 use std::net::IpAddr;
 

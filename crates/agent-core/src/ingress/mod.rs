@@ -49,7 +49,7 @@ pub use hosts::host_of;
 pub use kinds::{
     BackendProtocol, ExternalAuth, INGRESS_CONDITION, IngressSettings, Network, TlsFault,
     TlsSecret,
-    gateway::{Header, HeaderChanges},
+    networking::gateway::{Header, HeaderChanges},
     tls_secret, validity,
 };
 pub use login::{PasswordCheck, Users};

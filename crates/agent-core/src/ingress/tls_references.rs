@@ -7,8 +7,9 @@ use k8s_openapi::api::{
     networking::v1::{Ingress, IngressClass},
 };
 use kinds::{
-    gateway::{Gateways, gateway_secrets},
-    is_own_ingress, tls_hosts,
+    is_own_ingress,
+    networking::gateway::{Gateways, gateway_secrets},
+    tls_hosts,
 };
 use model::{Key, Object, Objects};
 

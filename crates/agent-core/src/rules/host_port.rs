@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use k8s_openapi::api::core::v1::{ContainerPort, Pod, PodStatus};
-use kinds::isolation::addresses_by;
+use kinds::networking::isolation::addresses_by;
 use model::Cidr;
 
 use super::{Family, Front, UdpFronts, names::in_comment, service::protocol};

@@ -25,7 +25,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use kinds::isolation::{Direction, addresses, isolates, named_port};
+use kinds::networking::isolation::{Direction, addresses, isolates, named_port};
 use model::{Address, Cidr};
 use smol_str::SmolStr;
 

@@ -1,7 +1,7 @@
 //! JSON patch (RFC 6902), as lenient as Kubernetes.
 
 use json_patch::PatchOperation;
-use kinds::json_patch::{OperationError, Patcher};
+use kinds::codec::json_patch::{OperationError, Patcher};
 use serde_json::Value;
 
 use super::{Patch, PatchError};

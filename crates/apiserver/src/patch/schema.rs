@@ -2,7 +2,10 @@
 
 use kinds::{
     KindInfo,
-    types::{self, Field, ListType, Type},
+    codec::{
+        types,
+        types::{Field, ListType, Type},
+    },
 };
 use serde_json::Value;
 

@@ -7,7 +7,10 @@
 mod special;
 mod wire;
 
-use kinds::types::{self, Field, Message, Type};
+use kinds::codec::{
+    types,
+    types::{Field, Message, Type},
+};
 use serde_json::{Map, Value, json};
 use wire::{Raw, Reader};
 

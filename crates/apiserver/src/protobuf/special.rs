@@ -1,7 +1,7 @@
 //! Types whose JSON has another form than their protobuf message.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use kinds::types::Type;
+use kinds::codec::types::Type;
 use serde_json::{Value, json};
 
 use super::{

@@ -22,7 +22,7 @@ use k8s_openapi::api::{
     networking::v1::{Ingress, IngressClass, NetworkPolicy},
     node::v1::RuntimeClass,
 };
-use kinds::{gateway::GATEWAY_GROUP, isolation::addresses};
+use kinds::networking::{gateway::GATEWAY_GROUP, isolation::addresses};
 use model::{Key, Labels, NodeName, Object, Revision, Timestamp, session::AssignmentUpdate};
 use state::{Change, View};
 

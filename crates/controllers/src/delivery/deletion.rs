@@ -41,7 +41,7 @@ fn cascade<'a>(view: &'a View, key: &Key) -> BTreeMap<&'a Key, &'a Object> {
             let namespace = Some(object.key().name.as_str());
             next.extend(view.stored_kinds().flat_map(|kind| view.of_kind(&kind, namespace)));
         } else if let Some(kind) = defined_kind(object)
-            && !kinds::gateway::is_served_without(&object.key().name)
+            && !kinds::networking::gateway::is_served_without(&object.key().name)
         {
             next.extend(view.of_kind(&kind, None));
         }

@@ -16,9 +16,9 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kinds::{
-    acme_answers,
-    gateway::{Gateway, GatewayClass, gateway_hosts, is_own_gateway},
-    is_own_ingress, tls_hosts, tls_secret, validity,
+    acme_answers, is_own_ingress,
+    networking::gateway::{Gateway, GatewayClass, gateway_hosts, is_own_gateway},
+    tls_hosts, tls_secret, validity,
 };
 use model::{GroupKind, Key, Object, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Namespace, Node, Secret, Service};
-use kinds::gateway::{
+use kinds::networking::gateway::{
     GATEWAY_CONTROLLER, Gateway, GatewayClass, Gateways, GrpcRoute, HttpRoute, ReferenceGrant,
     Route, gateway_secrets, is_own_gateway_class,
 };

@@ -9,7 +9,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use kinds::gateway::{ADDRESS_TAKEN, Fault, Gateway, GatewayState, Gateways};
+use kinds::networking::gateway::{ADDRESS_TAKEN, Fault, Gateway, GatewayState, Gateways};
 use model::{Key, Object, fnv1a};
 use state::{Change, View};
 

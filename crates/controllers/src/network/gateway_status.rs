@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kinds::gateway::{
+use kinds::networking::gateway::{
     DEDICATED_ADDRESS, Fault, GATEWAY_CONTROLLER, GATEWAY_GROUP, GatewayState, Gateways,
     ListenerState, Route,
 };

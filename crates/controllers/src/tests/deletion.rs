@@ -71,10 +71,13 @@ fn a_definition_with_objects_needs_approval() {
 
 #[test]
 fn a_definition_of_the_gateway_api_takes_no_objects_along() {
-    let classes = kinds::gateway::built_in_definitions().next().unwrap().to_string();
+    let classes = kinds::networking::gateway::built_in_definitions().next().unwrap().to_string();
     let world = running(&[OTHER, ("crd.yaml", &classes)]);
     assert!(
-        world.view().object(&Key::of::<kinds::gateway::GatewayClass>("", "mainstay")).is_some()
+        world
+            .view()
+            .object(&Key::of::<kinds::networking::gateway::GatewayClass>("", "mainstay"))
+            .is_some()
     );
     assert_eq!(problems(&child(&world, MAIN_SOURCE, 'b', &[OTHER], &[])), "");
 }

@@ -1,7 +1,7 @@
 //! Tests the status of Gateways and their routes, and which nodes get the objects that they name.
 
 use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
-use kinds::gateway::{Gateway, GatewayClass, HttpRoute};
+use kinds::networking::gateway::{Gateway, GatewayClass, HttpRoute};
 use model::{Key, NodeName};
 use serde_json::{Value, json};
 

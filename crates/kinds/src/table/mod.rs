@@ -76,7 +76,7 @@ use k8s_openapi::api::core::v1::Pod;
 use model::{Object, Timestamp};
 use serde_json::{Value, json};
 
-use super::{KindInfo, info::Nature};
+use super::{KindInfo, registry::info::Nature};
 
 /// The columns of a kind without columns of its own.
 const BARE: [Column; 2] =

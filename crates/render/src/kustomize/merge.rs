@@ -1,7 +1,10 @@
 //! Strategic merge patches, as in kustomize: new items come first in a merged list, and a list
 //! without a known schema is replaced.
 
-use kinds::types::{self, Field, Message, Type};
+use kinds::codec::{
+    types,
+    types::{Field, Message, Type},
+};
 use serde_json::{Map, Value};
 
 use super::paths::DEPTH_MAX;

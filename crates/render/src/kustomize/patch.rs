@@ -1,7 +1,7 @@
 //! Strategic merge patches and JSON patches, and the choice of the objects that they change.
 
 use json_patch::PatchOperation;
-use kinds::json_patch::{OperationError, Patcher};
+use kinds::codec::json_patch::{OperationError, Patcher};
 use model::explain;
 use serde_json::Value;
 

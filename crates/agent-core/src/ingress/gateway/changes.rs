@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use kinds::{
     Cors,
-    gateway::{CorsFilter, HeaderChanges, PathChange, RequestRedirect, RouteFilter, UrlRewrite},
+    networking::gateway::{
+        CorsFilter, HeaderChanges, PathChange, RequestRedirect, RouteFilter, UrlRewrite,
+    },
 };
 
 use crate::ingress::{

@@ -1,7 +1,7 @@
 //! Finds the rule of a Gateway's route that handles a request.
 //!
-//! In: the Gateways with their routes, as `kinds::gateway` attaches them, and the endpoints of
-//! Services. Out: for each request, its rule and the decision of this rule.
+//! In: the Gateways with their routes, as `kinds::networking::gateway` attaches them, and the
+//! endpoints of Services. Out: for each request, its rule and the decision of this rule.
 //! (gateway-api.sigs.k8s.io/reference/spec)
 
 mod changes;
@@ -12,7 +12,9 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc};
 
 use kinds::{
     HostOwners,
-    gateway::{Attachment, GatewayState, Gateways, GrpcRoute, HttpRoute, Route as ApiRoute},
+    networking::gateway::{
+        Attachment, GatewayState, Gateways, GrpcRoute, HttpRoute, Route as ApiRoute,
+    },
 };
 use model::{Key, Objects};
 

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, fmt};
 
-use kinds::gateway::{HttpMatch, PathMatch, ValueMatch, whole_expression};
+use kinds::networking::gateway::{HttpMatch, PathMatch, ValueMatch, whole_expression};
 use regex::bytes::Regex;
 
 use crate::ingress::{

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
 use kinds::{
     BackendProtocol, Cors, IngressSettings,
-    gateway::{
+    networking::gateway::{
         Gateways, HttpMatch, Reference, RequestRedirect, Route as ApiRoute, RouteFilter,
         RouteTimeouts, duration,
     },
@@ -100,7 +100,7 @@ pub(super) fn rules(
             let (numerator, denominator) = part.unwrap_or((mirror.percent.unwrap_or(100), 100));
             Some(Mirror { route: endpoints(&mirror.backend_ref)?, numerator, denominator })
         };
-        let backend = |backend: &kinds::gateway::BackendReference| {
+        let backend = |backend: &kinds::networking::gateway::BackendReference| {
             let mut changes =
                 Changes { duration_max: time_max(&api.timeouts), ..Changes::default() };
             let filters = api.filters.iter().chain(&backend.filters);

@@ -273,7 +273,7 @@ fn a_dedicated_address_serves_only_its_gateway() {
         gateway["metadata"]["name"] = name.into();
         gateway["status"] = json!({
             "addresses": [{ "value": address }],
-            "conditions": [{ "type": kinds::gateway::DEDICATED_ADDRESS, "status": "True" }],
+            "conditions": [{ "type": kinds::networking::gateway::DEDICATED_ADDRESS, "status": "True" }],
         });
         route["spec"]["parentRefs"][0]["name"] = name.into();
         let matches = json!([{ "path": { "type": "PathPrefix", "value": format!("/{name}") } }]);

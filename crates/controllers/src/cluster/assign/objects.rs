@@ -15,7 +15,7 @@ use k8s_openapi::api::{
 };
 use kinds::{
     INGRESS_CONDITION, acme_answers, ingress_secrets,
-    isolation::{Direction, isolates},
+    networking::isolation::{Direction, isolates},
 };
 use model::{GroupKind, Key, NodeName, Object, fnv1a};
 use scheduler::volumes::claims;
@@ -150,7 +150,8 @@ fn for_ingresses(view: &View) -> Vec<&Object> {
     wanted.extend(view.object(&acme_answers()));
     let namespaces = view.of_kind(&GroupKind::of::<Namespace>(), None);
     wanted.extend(namespaces.filter(|one| one.annotation(kinds::RESERVED_HOSTS).is_some()));
-    wanted.extend(view.of_kind(&GroupKind::of::<kinds::gateway::ReferenceGrant>(), None));
+    wanted
+        .extend(view.of_kind(&GroupKind::of::<kinds::networking::gateway::ReferenceGrant>(), None));
     for (object, ingress) in view.list::<Ingress>(None) {
         wanted.push(object);
         if kinds::is_own_ingress(ingress, classes.iter().map(|(_, class)| *class)) {

@@ -1,0 +1,4 @@
+//! The API group `certificates.k8s.io`.
+
+pub(crate) mod certificate;
+pub(crate) mod signing_request;

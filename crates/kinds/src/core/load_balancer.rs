@@ -1,0 +1,169 @@
+//! The settings of a Service of type LoadBalancer that have a field and annotations.
+//!
+//! Manifests for MetalLB, Cilium, kube-vip and cloud providers give addresses and source ranges as
+//! annotations. Those act like the fields; the other annotations of such programs get a warning.
+
+use std::net::IpAddr;
+
+use k8s_openapi::api::core::v1::Service;
+
+use crate::meta::{field::Check, names};
+
+/// The annotations that mean `loadBalancerIP`, each a list with commas.
+const ADDRESSES: [&str; 5] = [
+    "metallb.io/loadBalancerIPs",
+    "metallb.universe.tf/loadBalancerIPs",
+    "lbipam.cilium.io/ips",
+    "io.cilium/lb-ipam-ips",
+    "kube-vip.io/loadbalancerIPs",
+];
+/// The annotation that means `loadBalancerSourceRanges`, a list with commas.
+const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+/// With the value `deny`, Cilium reads the source ranges as the callers to refuse.
+const RANGES_POLICY: &str = "service.cilium.io/src-ranges-policy";
+/// The beginnings of the annotations of other load balancers.
+const PREFIXES: [&str; 12] = [
+    "metallb.io/",
+    "metallb.universe.tf/",
+    "lbipam.cilium.io/",
+    "io.cilium/lb-ipam",
+    "service.cilium.io/",
+    "kube-vip.io/",
+    "purelb.io/",
+    "service.beta.kubernetes.io/",
+    "load-balancer.hetzner.cloud/",
+    "loadbalancer.openstack.org/",
+    "networking.gke.io/",
+    "cloud.google.com/load-balancer",
+];
+/// Most ports times external addresses and source ranges; each pair is a rule on every node.
+const PAIRS_MAX: usize = 100_000;
+
+fn annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {
+    let text = service.metadata.annotations.as_ref()?.get(name)?.trim();
+    Some(text).filter(|text| !text.is_empty())
+}
+
+/// The addresses that a Service asks for: `loadBalancerIP`, or else those of an annotation.
+pub fn requested_addresses(service: &Service) -> Vec<&str> {
+    let field = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_deref());
+    if let Some(address) = field.filter(|address| !address.is_empty()) {
+        return vec![address];
+    }
+    let list = ADDRESSES.iter().find_map(|name| annotation(service, name));
+    list.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
+}
+
+/// The ranges of the callers that a LoadBalancer allows; `None` allows all. The field comes before
+/// the annotation, as in Kubernetes. A text that is not a range allows nobody.
+pub fn source_ranges(service: &Service) -> Option<Vec<&str>> {
+    let field = service.spec.as_ref().and_then(|spec| spec.load_balancer_source_ranges.as_ref());
+    let ranges = match field.filter(|ranges| !ranges.is_empty()) {
+        Some(ranges) => ranges.iter().map(|range| range.trim()).collect(),
+        None => annotation(service, SOURCE_RANGES)?.split(',').map(str::trim).collect(),
+    };
+    Some(if denies_ranges(service) { vec![] } else { ranges })
+}
+
+fn denies_ranges(service: &Service) -> bool {
+    annotation(service, RANGES_POLICY).is_some_and(|policy| !policy.eq_ignore_ascii_case("allow"))
+}
+
+/// Whether the rules for the outside addresses of a Service would exhaust the memory of an agent.
+/// Nodes give such a Service none.
+pub fn needs_too_many_rules(service: &Service) -> bool {
+    let Some(spec) = &service.spec else { return false };
+    let ranges = source_ranges(service).map_or(0, |ranges| ranges.len());
+    let addresses = spec.external_ips.as_ref().map_or(0, Vec::len);
+    spec.ports.as_ref().map_or(0, Vec::len) * (addresses + ranges) > PAIRS_MAX
+}
+
+/// Warns of each setting that has no effect, or another one than its author expects.
+pub(crate) fn validate(service: &Service, check: &mut Check) {
+    if needs_too_many_rules(service) {
+        let text = format!(
+            "ports times externalIPs and source ranges are more than {PAIRS_MAX}, so the Service \
+             answers at no outside address: split it"
+        );
+        check.warn("spec.ports", text);
+    }
+    let Some(spec) = &service.spec else { return };
+    // The program of that class reads its own annotations.
+    if spec.load_balancer_class.is_some() {
+        return;
+    }
+    let is_balanced = spec.type_.as_deref() == Some("LoadBalancer");
+    for (name, value) in service.metadata.annotations.iter().flatten() {
+        if PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            && let Some(text) = warning(name, value, is_balanced)
+        {
+            check.warn(format!("metadata.annotations[{name}]"), text);
+        }
+    }
+}
+
+fn warning(name: &str, value: &str, is_balanced: bool) -> Option<&'static str> {
+    let mut items = value.split(',').map(str::trim).filter(|_| !value.trim().is_empty());
+    if name == RANGES_POLICY {
+        let text = "only \"allow\" is supported: a Service with source ranges refuses all callers";
+        return (!value.eq_ignore_ascii_case("allow")).then_some(text);
+    }
+    if name != SOURCE_RANGES && !ADDRESSES.contains(&name) {
+        return Some("belongs to another load balancer, and has no effect here");
+    }
+    if !is_balanced {
+        return Some("has no effect unless `type` is 'LoadBalancer'");
+    }
+    if name == SOURCE_RANGES {
+        let text = "must be ranges such as 10.0.0.0/8, with commas; any other entry allows nobody";
+        return items.any(|range| !names::cidr(range).is_empty()).then_some(text);
+    }
+    let is_one = items.next().is_none_or(|ip| matches!(ip.parse(), Ok(IpAddr::V4(_))));
+    (!is_one || items.next().is_some()).then_some("only one IPv4 address of the pool is assigned")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn service(annotations: Value, spec: Value) -> Service {
+        serde_json::from_value(json!({"metadata": {"annotations": annotations}, "spec": spec}))
+            .unwrap()
+    }
+
+    #[test]
+    fn annotations_act_where_the_fields_are_absent() {
+        for name in ADDRESSES {
+            let annotations = json!({name: "192.0.2.7, fd00::7", SOURCE_RANGES: "10.0.0.0/8, x"});
+            let bare = service(annotations.clone(), json!({}));
+            assert_eq!(requested_addresses(&bare), ["192.0.2.7", "fd00::7"]);
+            assert_eq!(source_ranges(&bare), Some(vec!["10.0.0.0/8", "x"]));
+            let fields =
+                json!({"loadBalancerIP": "192.0.2.8", "loadBalancerSourceRanges": ["::/0"]});
+            let both = service(annotations, fields);
+            assert_eq!(requested_addresses(&both), ["192.0.2.8"]);
+            assert_eq!(source_ranges(&both), Some(vec!["::/0"]));
+        }
+        assert_eq!(source_ranges(&service(json!({SOURCE_RANGES: " "}), json!({}))), None);
+        let denied = json!({SOURCE_RANGES: "10.0.0.0/8", RANGES_POLICY: "deny"});
+        assert_eq!(source_ranges(&service(denied, json!({}))), Some(vec![]));
+    }
+
+    #[test]
+    fn an_annotation_without_its_effect_gets_a_warning() {
+        for (name, value, is_balanced, warns) in [
+            (ADDRESSES[0], "192.0.2.7", true, false),
+            (ADDRESSES[0], "192.0.2.7", false, true),
+            (ADDRESSES[0], "192.0.2.7,192.0.2.8", true, true),
+            (ADDRESSES[0], "${IP}", true, true),
+            (SOURCE_RANGES, "10.0.0.0/8, fd00::/8", true, false),
+            (SOURCE_RANGES, "10.0.0.0/8,", true, true),
+            (RANGES_POLICY, "deny", true, true),
+            ("metallb.io/address-pool", "public", true, true),
+        ] {
+            assert_eq!(warning(name, value, is_balanced).is_some(), warns, "{name}: {value}");
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! The core API group: pods, Services, volumes, namespaces and configuration.
+
+pub(crate) mod claim_binding;
+pub(crate) mod component_status;
+pub(crate) mod config_map;
+pub(crate) mod dns_service;
+pub(crate) mod endpoints;
+pub(crate) mod event;
+pub(crate) mod external_name;
+pub(crate) mod limit_range;
+pub(crate) mod load_balancer;
+pub(crate) mod namespace;
+pub(crate) mod node;
+pub(crate) mod persistent_volume;
+pub(crate) mod persistent_volume_claim;
+pub(crate) mod pod;
+pub(crate) mod pod_template;
+pub(crate) mod replication_controller;
+pub(crate) mod resource_quota;
+pub(crate) mod secret;
+pub(crate) mod service;
+pub(crate) mod service_account;
+pub(crate) mod volume_source;

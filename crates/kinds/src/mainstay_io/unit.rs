@@ -1,0 +1,70 @@
+//! Sources with units: the field that turns units on, and the source of each unit.
+
+use k8s_openapi::Resource;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::SOURCE_NAME_MAX;
+use crate::{GitSource, GitSourceSpec, meta::names};
+
+/// The part of a source that is accepted or refused together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Atomic {
+    /// A whole commit: one problem refuses all of it.
+    #[default]
+    Whole,
+    /// Each folder directly below `path`: the folder becomes a `GitSource` of its own,
+    /// `<name>-<folder>`, and its problems do not hold up the other folders.
+    Unit,
+}
+
+/// The units of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct GitSourceUnits {
+    /// The number of units.
+    pub count: u64,
+    /// The number of units that are `Ready`.
+    pub ready: u64,
+}
+
+impl GitSourceSpec {
+    /// Whether each folder directly below the path is a unit.
+    pub fn is_by_unit(&self) -> bool {
+        self.atomic == Some(Atomic::Unit)
+    }
+
+    /// The source of one unit: that of its parent, but only with the unit's folder. The parent
+    /// waits for the dependencies, once for all units.
+    pub fn of_unit(&self, folder: &str) -> Self {
+        Self { path: self.path_of(folder), atomic: None, depends_on: Vec::new(), ..self.clone() }
+    }
+
+    /// The path of a file or folder directly below the path of the source.
+    pub fn path_of(&self, name: &str) -> String {
+        let path = self.path.trim_matches('/');
+        if path.is_empty() { name.to_owned() } else { format!("{path}/{name}") }
+    }
+}
+
+impl GitSource {
+    /// The name of the unit for a folder; `None` when that is not a valid name for a source.
+    pub fn unit_name(source: &str, folder: &str) -> Option<String> {
+        let name = format!("{source}-{folder}");
+        let fits = name.len() <= SOURCE_NAME_MAX && names::dns1123_subdomain(&name).is_empty();
+        fits.then_some(name)
+    }
+
+    /// The source that this unit belongs to; `None` for a source that is not a unit.
+    pub fn parent(&self) -> Option<&str> {
+        let mut owners = self.metadata.owner_references.iter().flatten();
+        let is_source =
+            |kind: &str, version: &str| kind == Self::KIND && version == crate::API_VERSION;
+        owners
+            .find(|owner| {
+                owner.controller == Some(true) && is_source(&owner.kind, &owner.api_version)
+            })
+            .map(|owner| owner.name.as_str())
+    }
+}
