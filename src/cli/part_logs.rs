@@ -24,9 +24,9 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::machine;
 use crate::{
-    agent_core::streams::{log::Filter, multiplex::Source},
     controllers::cluster::mirror_pod::LOGS_PATH,
     model::Timestamp,
+    streaming::{log::Filter, multiplex::Source},
 };
 
 /// Most lines that are kept for each part: some days in a quiet cluster, some minutes in a troubled

@@ -10,17 +10,17 @@ mod expressions;
 mod ingresses;
 mod manifests;
 
-use agent_core::streams::{
-    Sizes,
-    channels::{Commands, Packing, Ports},
-    multiplex::{Frames, Source},
-    spdy::{Decoder, Encoder, Event},
-};
 use engine::{feed, texts};
 use model::{Labels, Quantity, Selector};
 use render::{FileObject, render_file};
 use serde_json::Value;
 use sops::Keyring;
+use streaming::{
+    Sizes,
+    channels::{Commands, Packing, Ports},
+    multiplex::{Frames, Source},
+    spdy::{Decoder, Encoder, Event},
+};
 
 /// The frames of moby/spdystream for an exec: its streams, input, and the end of the input; then a
 /// ping and the rest.

@@ -23,8 +23,9 @@ use mainstay::{
         driver::{Observation, PodsHandle},
         runtime::{LogOptions, Runtime},
     },
-    agent_core::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings, streams::Command},
+    agent_core::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings},
     model::{NodeName, Object, session::ObservedPod},
+    streaming::Command,
 };
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::JoinHandle};

@@ -46,7 +46,6 @@ pub mod size_budget;
 pub mod static_pod;
 pub mod status;
 pub mod step;
-pub mod streams;
 pub mod survey;
 #[cfg(test)]
 mod tests;

@@ -51,9 +51,9 @@ use agent_core::{
     sandbox::{NetworkMode, Users},
     security::{Profile, Security, SecurityModules},
     seen::{Container, Exit, Sandbox, State, labels},
-    streams::{Command, Size, multiplex::Source},
 };
 use model::{Key, Timestamp};
+use streaming::{Command, Size, multiplex::Source};
 
 use super::{
     cgroup::{self, Manager},

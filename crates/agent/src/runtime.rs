@@ -14,10 +14,10 @@ use agent_core::{
     probe::{Action, Kind, Outcome},
     registry::Login,
     resources::Limits,
-    streams::{Command, Size, log::Filter},
 };
 use futures_util::stream::BoxStream;
 pub use ingress::stream::Duplex;
+use streaming::{Command, Size, log::Filter};
 
 /// The options of a request for a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

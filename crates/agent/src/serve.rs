@@ -3,10 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use agent_core::{
-    pods::Missing,
-    streams::{log::Filter, multiplex::Source},
-};
+use agent_core::pods::Missing;
 use axum::{
     Extension, Json, Router,
     body::Body,
@@ -27,6 +24,7 @@ use pki::{Identity, identity};
 use rustls::ServerConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use streaming::{log::Filter, multiplex::Source};
 use tokio::{
     net::TcpListener,
     sync::{Semaphore, watch},

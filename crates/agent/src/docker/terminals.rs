@@ -1,5 +1,5 @@
 //! Connections to processes and ports of containers. They use Docker's raw connection, and
-//! `agent_core::streams` decodes its bytes. So every byte of a terminal arrives unchanged, and
+//! `streaming` decodes its bytes. So every byte of a terminal arrives unchanged, and
 //! closing the sending side ends the input of the process.
 
 use std::{
@@ -8,10 +8,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{
-    machine::Error,
-    streams::{Command, Size},
-};
+use agent_core::machine::Error;
 use bollard::{
     exec::{CreateExecOptions, ResizeExecOptions},
     query_parameters::ResizeContainerTTYOptionsBuilder,
@@ -20,6 +17,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Request, StatusCode, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use streaming::{Command, Size};
 use tokio::net::UnixStream;
 
 use super::{CALL, LOOK, Machine, deadline, error};

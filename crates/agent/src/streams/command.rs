@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use agent_core::{
-    machine::Error,
-    streams::{
-        Command, Size, StreamEnd,
-        multiplex::{Frames, Source},
-    },
-};
+use agent_core::machine::Error;
 use hyper::body::Bytes;
+use streaming::{
+    Command, Size, StreamEnd,
+    multiplex::{Frames, Source},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::mpsc,

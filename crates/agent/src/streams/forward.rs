@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use agent_core::streams::spdy::{Reset, StreamId};
 use hyper::body::Bytes;
+use streaming::spdy::{Reset, StreamId};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::mpsc,

@@ -3,7 +3,7 @@
 //!
 //! In: a request on the agent's TLS port that asks for an upgrade. Out: the input and outputs of a
 //! process, or a port of the pod, in the client's protocol. Called by `agent::serve`.
-//! `agent_core::streams` reads and writes the protocols; this module only copies the bytes. Never
+//! `streaming` reads and writes the protocols; this module only copies the bytes. Never
 //! here: the caller's rights, which servers have already checked.
 //!
 //! Each stream has a few buffers of [`CHUNK_BYTES`] for each channel. When a reader stops reading,

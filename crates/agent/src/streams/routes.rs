@@ -2,14 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_core::{
-    pods::{Missing, PodTarget},
-    streams::{
-        Command,
-        channels::{COMMAND_PROTOCOLS, FORWARD_PROTOCOLS, PORTS_MAX, Packing, TUNNEL_PROTOCOL},
-        spdy::UPGRADE,
-    },
-};
+use agent_core::pods::{Missing, PodTarget};
 use axum::{
     Router,
     body::Body,
@@ -20,6 +13,11 @@ use axum::{
 };
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use streaming::{
+    Command,
+    channels::{COMMAND_PROTOCOLS, FORWARD_PROTOCOLS, PORTS_MAX, Packing, TUNNEL_PROTOCOL},
+    spdy::UPGRADE,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{

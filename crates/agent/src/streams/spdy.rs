@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use agent_core::streams::{
+use hyper::body::Bytes;
+use streaming::{
     Sizes, StreamEnd,
     multiplex::Source,
     spdy::{Decoder, Encoder, Event, Reset, StreamId},
 };
-use hyper::body::Bytes;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::mpsc,

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use agent_core::streams::channels::{ClientMessage, Commands, Packing, Ports};
 use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, close_code};
 use futures_util::{
     SinkExt, StreamExt,
     stream::{SplitSink, SplitStream},
 };
 use hyper::body::Bytes;
+use streaming::channels::{ClientMessage, Commands, Packing, Ports};
 use tokio::{sync::mpsc, task::JoinSet, time::timeout};
 
 use super::{
@@ -60,7 +60,7 @@ async fn hear(
     source: &mut SplitStream<WebSocket>,
     mut commands: Commands,
     stdin: mpsc::Sender<Bytes>,
-    sizes: mpsc::Sender<agent_core::streams::Size>,
+    sizes: mpsc::Sender<streaming::Size>,
     activity: &Activity,
 ) {
     let mut stdin = Some(stdin);
