@@ -13,8 +13,8 @@ use http_body_util::Full;
 use hyper::{Response, body::Bytes, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay::{
-    agent_core::ingress::Routes,
     ingress::{Addresses, Ingress, PortState},
+    ingress_core::Routes,
     model::{Object, Objects},
 };
 use serde_json::json;

@@ -33,6 +33,7 @@ pub use server;
 pub use apiserver;
 
 pub use agent_core;
+pub use ingress_core;
 pub use streaming;
 
 pub use agent;

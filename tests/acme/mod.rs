@@ -9,11 +9,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use authority::Authority;
 use k8s_openapi::api::core::v1::{Event, Secret};
 use mainstay::{
-    agent_core::ingress::Routes,
     config::{AcmeConfig, NetworkConfig, ServerConfig, SourceConfig},
     controllers::cluster::assign::objects_for,
     git,
     ingress::{Addresses, Ingress, PortState},
+    ingress_core::Routes,
     kinds,
     model::{Key, NodeName, Object, Timestamp},
     pki::{Ca, KeyFiles},

@@ -9,7 +9,8 @@ use super::{
 };
 
 /// Rooms that decide from values alone: no clocks, no I/O, no order that differs between replicas.
-const PURE: [&str; 14] = [
+const PURE: [&str; 15] = [
+    "ingress-core",
     "streaming",
     "cel",
     "health",

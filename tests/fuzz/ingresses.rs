@@ -3,7 +3,7 @@
 //! An input has one line `name: value` for each annotation. The names `path` and `target` are a
 //! path of the Ingress and the target of the request; `>name` is a header of the request.
 
-use agent_core::ingress::{CertificateState, Decision, Request, Routes, host_of, normal_path};
+use ingress_core::{CertificateState, Decision, Request, Routes, host_of, normal_path};
 use model::{Object, Objects};
 use serde_json::{Map, Value, json};
 

@@ -21,7 +21,6 @@ mod facts;
 pub mod fencing;
 pub mod files;
 pub mod image_sweep;
-pub mod ingress;
 pub mod ipam;
 pub mod machine;
 mod machine_facts;

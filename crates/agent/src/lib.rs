@@ -70,7 +70,6 @@ use agent_core::{
     dns::{LISTEN_PORT, Resolvers, SearchPath},
     encryption::Keyring,
     files::{PodDns, node_resolv_conf, search_domains},
-    ingress::{INGRESS_CONDITION, Routes},
     ipam::PodRange,
     paths::Tunnel,
     pods::Settings,
@@ -87,6 +86,7 @@ use axum::Router;
 use bollard::Docker;
 use futures_util::future::BoxFuture;
 use ingress::{Ingress, TlsWarnings};
+use ingress_core::{INGRESS_CONDITION, Routes};
 use k8s_openapi::api::{
     core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus},
     networking::v1::NetworkPolicy,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, io, net::IpAddr, sync::Arc};
 
-use agent_core::ingress::{Certificate, Routes, TlsSecret, host_of};
+use ingress_core::{Certificate, Routes, TlsSecret, host_of};
 use rustls::{
     CertificateError, InconsistentKeys, ServerConfig,
     crypto::ring::default_provider,

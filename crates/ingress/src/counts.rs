@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use agent_core::ingress::Route;
+use ingress_core::Route;
 use k8s_openapi::api::networking::v1::Ingress;
 use model::Key;
 

@@ -1,10 +1,10 @@
 //! Builds the request to a service for authentication, and interprets its answer.
 
-use agent_core::ingress::{AuthRequest, ExternalAuth};
 use hyper::{
     HeaderMap, StatusCode,
     header::{CONTENT_LENGTH, HeaderName, HeaderValue, LOCATION, SET_COOKIE, WWW_AUTHENTICATE},
 };
+use ingress_core::{AuthRequest, ExternalAuth};
 
 /// Headers by which services learn the request that they judge from other proxies. A client must
 /// not describe its request itself.

@@ -10,9 +10,8 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{
-    ingress,
-    ingress::{AuthRequest, Changes, Decision, ExternalAuth, Forward, host_of, normal_path},
+use ::ingress_core::{
+    self, AuthRequest, Changes, Decision, ExternalAuth, Forward, host_of, normal_path,
 };
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Uri, Version,
@@ -217,7 +216,7 @@ impl Forwarder {
         let headers = request.headers();
         let authority = host.to_str().unwrap_or_default();
         let is_behind = caller.is_relayed || self.options.trusts(caller.client.address);
-        let decision = table.routes.decide(&ingress::Request {
+        let decision = table.routes.decide(&ingress_core::Request {
             host: &host_of(authority),
             authority,
             path: &path,

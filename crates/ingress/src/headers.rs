@@ -2,11 +2,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use agent_core::ingress::{Header, HeaderChanges};
 use hyper::{
     HeaderMap,
     header::{CONNECTION, COOKIE, EXPECT, HOST, HeaderName, HeaderValue, TE, UPGRADE},
 };
+use ingress_core::{Header, HeaderChanges};
 
 /// Headers for one connection only (RFC 9110, 7.6.1), and `Expect`, which the proxy answers itself.
 static BETWEEN_NEIGHBOURS: [HeaderName; 8] = [

@@ -3,7 +3,7 @@
 //!
 //! In: [`Routes`]; new routes apply to new requests only. Out: a [`Report`] about the proxy's
 //! ports. The agent starts one proxy. Never here: a request to a server, or a decision;
-//! `agent_core::ingress` says where a request goes.
+//! `ingress_core` says where a request goes.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -54,7 +54,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use agent_core::ingress::Routes;
+use ingress_core::Routes;
 use model::Cidr;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

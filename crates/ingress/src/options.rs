@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use agent_core::ingress::Network;
+use ingress_core::Network;
 
 /// How the proxy treats all its clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::ingress::PasswordCheck;
+use ingress_core::PasswordCheck;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 /// Most hashes that are computed at once.

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use agent_core::ingress::BackendProtocol;
 use futures_util::FutureExt;
 use hyper::{
     Request, Response,
@@ -19,6 +18,7 @@ use hyper::{
     client::conn::{TrySendError, http1, http2},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use ingress_core::BackendProtocol;
 use model::Cidr;
 use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
 use rustls::pki_types::ServerName;

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::ingress::ExternalHost;
+use ingress_core::ExternalHost;
 use tokio::{
     net::lookup_host,
     time::{Instant, timeout},

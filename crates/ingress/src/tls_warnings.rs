@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use agent_core::ingress::{TlsFault, TlsReference, tls_references, tls_secret, validity};
+use ingress_core::{TlsFault, TlsReference, tls_references, tls_secret, validity};
 use model::{Key, Object, Objects, Timestamp, session::ObservedEvent};
 use rustls::InconsistentKeys;
 

@@ -103,7 +103,7 @@ impl Usable {
 /// Whether an endpoint is ready, and whether it still answers while it terminates. An absent
 /// condition has the API's default: `ready` is true, `serving` equals `ready`, `terminating` is
 /// false (kubernetes.io/docs/concepts/services-networking/endpoint-slices).
-pub(crate) fn conditions(endpoint: &Endpoint) -> (bool, bool) {
+pub fn conditions(endpoint: &Endpoint) -> (bool, bool) {
     let conditions = endpoint.conditions.as_ref();
     let ready = conditions.and_then(|c| c.ready).unwrap_or(true);
     let serving = conditions.and_then(|c| c.serving).unwrap_or(ready);
@@ -123,7 +123,7 @@ pub(crate) fn service_of(slice: &EndpointSlice) -> Option<(&str, &str)> {
 
 /// The slices of these Services for readers that want each pod once: those of IPv4, or those of
 /// IPv6 when a Service has no others.
-pub(crate) fn slices_of<'a>(
+pub fn slices_of<'a>(
     services: &BTreeSet<(&str, &str)>,
     slices: impl IntoIterator<Item = &'a EndpointSlice>,
 ) -> BTreeMap<(&'a str, &'a str), Vec<&'a EndpointSlice>> {

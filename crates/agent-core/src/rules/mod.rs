@@ -69,8 +69,8 @@ use std::{
 
 use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 
-pub use endpoints::{SERVICE_NAME_LABEL, zone};
-pub(crate) use endpoints::{conditions, service_of, slices_of};
+pub(crate) use endpoints::service_of;
+pub use endpoints::{SERVICE_NAME_LABEL, conditions, slices_of, zone};
 pub use family::Family;
 pub use host_port::{HostPort, host_ports};
 pub use isolation::LocalPod;

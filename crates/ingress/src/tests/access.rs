@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent_core::ingress::Network;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::FutureExt;
 use hyper::{Response, StatusCode, body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
+use ingress_core::Network;
 use model::Timestamp;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
 use serde_json::{Value, json};

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
-use agent_core::ingress::Routes;
 use http_body_util::{BodyExt, Full};
 use hyper::{
     Request, Response, StatusCode,
@@ -10,6 +9,7 @@ use hyper::{
     client::conn::http1,
 };
 use hyper_util::rt::TokioIo;
+use ingress_core::Routes;
 use model::{Object, Objects};
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};

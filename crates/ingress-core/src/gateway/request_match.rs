@@ -5,7 +5,7 @@ use std::{cmp::Reverse, fmt};
 use kinds::networking::gateway::{HttpMatch, PathMatch, ValueMatch, whole_expression};
 use regex::bytes::Regex;
 
-use crate::ingress::{
+use crate::{
     Request,
     paths::{PathRule, decoded},
 };

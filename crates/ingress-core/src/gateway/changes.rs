@@ -9,7 +9,7 @@ use kinds::{
     },
 };
 
-use crate::ingress::{
+use crate::{
     Request, Route,
     paths::PathRule,
     request::{Part, escape},

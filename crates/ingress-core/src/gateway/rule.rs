@@ -16,7 +16,7 @@ use super::{
     changes::{self, Changes, Mirror},
     request_match::RequestMatch,
 };
-use crate::ingress::{
+use crate::{
     Answer, Decision, Forward, Request, Route,
     backends::{Backends, Destination},
     cors,
