@@ -12,7 +12,7 @@ use std::{
 use k8s_openapi::api::core::v1::Service;
 use mainstay::{
     agent::dns::{Context, Dns},
-    agent_core::dns::{Resolvers, SearchPath, Zone},
+    agent_core::network::dns::{Resolvers, SearchPath, Zone},
 };
 use serde_json::json;
 

@@ -16,7 +16,7 @@ use mainstay::{
         proxy::{Config, Proxy, ProxyInput, Report},
         reach::Reach,
     },
-    agent_core::{
+    agent_core::network::{
         dns::Resolvers,
         encryption::Keyring,
         paths::Tunnel,

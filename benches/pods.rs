@@ -18,7 +18,7 @@ use mainstay::{
         claim_folders::ClaimFolders, disk::Disk, docker::Machine, driver, driver::Observation,
         image,
     },
-    agent_core::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings},
+    agent_core::{NodeFacts, network::ipam::PodRange, pod::files::PodDns, pod_manager::Settings},
     model::{NodeName, Object, Objects},
 };
 use serde_json::json;

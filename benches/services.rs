@@ -12,7 +12,7 @@ use std::{
 
 use mainstay::{
     agent::{iptables::Iptables, nftables::Nftables},
-    agent_core::{
+    agent_core::network::{
         rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL, diff},
         services::Services,
     },

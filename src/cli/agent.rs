@@ -25,13 +25,13 @@ use crate::{
     agent,
     agent::{Agent, survey::Plans},
     agent_core::{
-        dns::Resolvers,
-        image_sweep::ImageRules,
-        paths::Tunnel,
-        pressure::{EvictionRules, Signal, Threshold},
-        rules::ProxyMode,
-        shutdown::PriorityGroup,
-        survey::{Finding, Weight, findings},
+        network::{dns::Resolvers, paths::Tunnel, rules::ProxyMode},
+        node_status::{
+            image_gc::ImageRules,
+            preflight::{Finding, Weight, findings},
+            pressure::{EvictionRules, Signal, Threshold},
+        },
+        pod::shutdown::PriorityGroup,
     },
     config,
     config::{AgentConfig, IngressConfig, ResolverAddress, ShutdownGroup, TunnelUse, read_yaml},
@@ -464,7 +464,9 @@ fn upkeep(config: &AgentConfig) -> Result<agent::upkeep::Rules, String> {
             unused_max: images.unused_seconds_max.map(seconds),
         },
         every_image: images.include_foreign,
-        trash: crate::agent_core::trash::Retention(seconds(config.volumes.trash_seconds.into())),
+        trash: crate::agent_core::storage::trash::Retention(seconds(
+            config.volumes.trash_seconds.into(),
+        )),
     })
 }
 

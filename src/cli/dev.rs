@@ -23,7 +23,10 @@ use super::{
 use crate::{
     agent,
     agent::Agent,
-    agent_core::{dns::Resolvers, paths::Tunnel, pressure::Signal, rules::ProxyMode},
+    agent_core::{
+        network::{dns::Resolvers, paths::Tunnel, rules::ProxyMode},
+        node_status::pressure::Signal,
+    },
     config::{
         AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
         SourceConfig, WritesConfig,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mainstay::agent_core::seen::labels;
+use mainstay::agent_core::pod::state::labels;
 use serde_json::{Value, json};
 
 use super::world::{Container, IMAGE, World, run, until};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use k8s_openapi::jiff::Timestamp;
-use mainstay::agent_core::seen::labels;
+use mainstay::agent_core::pod::state::labels;
 
 use super::world::{CALM, Container, NAMESPACE, World, deployment, run, service, until};
 

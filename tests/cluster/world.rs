@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay::{agent::image, agent_core::seen::labels};
+use mainstay::{agent::image, agent_core::pod::state::labels};
 use serde_json::{Value, json};
 
 /// The nodes share the disk of the machine that runs the tests, however full it is.

@@ -2,8 +2,10 @@
 
 use agent_core::{
     NodeFacts,
-    env::{Scope, expand, expand_known, resolve},
-    size_budget::{STRING_BYTES_MAX, SizeBudget},
+    pod::{
+        env::{Scope, expand, expand_known, resolve},
+        size_budget::{STRING_BYTES_MAX, SizeBudget},
+    },
 };
 use k8s_openapi::api::core::v1::Pod;
 use model::{NodeName, Object, Objects};

@@ -23,7 +23,7 @@ use mainstay::{
         driver::{Observation, PodsHandle},
         runtime::{LogOptions, Runtime},
     },
-    agent_core::{NodeFacts, files::PodDns, ipam::PodRange, pods::Settings},
+    agent_core::{NodeFacts, network::ipam::PodRange, pod::files::PodDns, pod_manager::Settings},
     model::{NodeName, Object, session::ObservedPod},
     streaming::Command,
 };

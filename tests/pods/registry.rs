@@ -9,7 +9,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use mainstay::{
     agent::upkeep::{Rules, Upkeep},
-    agent_core::image_sweep::ImageRules,
+    agent_core::node_status::image_gc::ImageRules,
 };
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use model::{
     session::{AssignmentUpdate, ObservedPod, Survivor, Welcome},
 };
 
-use super::static_pod;
+use super::pod::static_pod;
 
 /// Most bytes of pods that an agent reports to a new cluster; the cluster creates the other pods
 /// again. This is half of a frame, so that the statuses fit too: 70 KiB for each of 110 pods.

@@ -2,7 +2,7 @@
 //! witness for other nodes (docs/adr/0039-fencing.md).
 //!
 //! All times are uptimes of the machine, so a clock that is set changes nothing. `agent::fencing`
-//! and the simulator carry the messages; [`Pods`](crate::pods::Pods) stops the pods.
+//! and the simulator carry the messages; [`Pods`](crate::pod_manager::Pods) stops the pods.
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -97,7 +97,8 @@ impl Fence {
         self.roster.as_ref()
     }
 
-    /// The time for [`Event::Heard`](crate::pods::Event::Heard): [`LEASE`] before the lease ends.
+    /// The time for [`Event::Heard`](crate::pod_manager::Event::Heard): [`LEASE`] before the lease
+    /// ends.
     pub fn heard_at(&self, clocks: Clocks) -> Option<Timestamp> {
         let start = clocks.time_at(self.renewal?);
         Some((start + self.length).plus_seconds(-FENCE_SECONDS))

@@ -5,57 +5,22 @@
 //! ([`next_step`]), its status ([`status()`]), and the text of every file that the agent writes.
 //! The agent's loop calls this room, which never touches Docker, a socket, a file or a clock.
 
-pub mod admission;
-pub mod assignment;
-pub mod backoff;
-pub mod balancer;
-pub mod budget;
-pub mod credentials;
-pub mod deadline;
 pub mod desired;
-pub mod dns;
-pub mod encryption;
-pub mod env;
-pub mod eviction;
-mod facts;
 pub mod fencing;
-pub mod files;
-pub mod image_sweep;
-pub mod ipam;
-pub mod machine;
-mod machine_facts;
-pub mod paths;
-pub mod pods;
-pub mod pressure;
-pub mod probe;
-mod progress;
-mod pull_policy;
-pub mod registry;
-pub mod resources;
-pub mod restart;
-pub mod routes;
-pub mod rules;
-pub mod sandbox;
-pub mod security;
-pub mod seen;
-mod service_env;
-pub mod services;
-pub mod shutdown;
-pub mod size_budget;
-pub mod static_pod;
-pub mod status;
-pub mod step;
-pub mod survey;
+pub mod network;
+pub mod node_status;
+pub mod pod;
+pub mod pod_manager;
+pub mod runtime;
+pub mod storage;
 #[cfg(test)]
 mod tests;
-pub mod trash;
-mod trust_bundle;
-pub mod volumes;
 
-pub use assignment::{Assignment, ContainerSpec};
 pub use desired::DesiredState;
-pub use facts::NodeFacts;
-pub use machine_facts::MachineFacts;
-pub use seen::{Memory, PodState};
-pub use status::status;
-pub use step::{Step, next_step};
+pub use node_status::{facts::NodeFacts, machine_facts::MachineFacts};
+pub use pod::{
+    assignment::{Assignment, ContainerSpec},
+    state::{Memory, PodState},
+    status::status,
+    step::{Step, next_step},
+};

@@ -16,16 +16,19 @@ use serde_json::{Value, json};
 
 use super::{
     NodeFacts,
-    assignment::Assignment,
-    credentials::Credentials,
-    eviction::Eviction,
-    files::PodDns,
-    ipam::Addresses,
-    next_step, probe,
-    restart::whole_pod_since,
-    seen::{Container, Exit, Image, PodState, Sandbox, State, Stopping},
+    network::ipam::Addresses,
+    next_step,
+    node_status::eviction::Eviction,
+    pod::{
+        assignment::Assignment,
+        credentials::Credentials,
+        files::PodDns,
+        probe,
+        restart::whole_pod_since,
+        state::{Container, Exit, Image, PodState, Sandbox, State, Stopping},
+        step::Step,
+    },
     status,
-    step::Step,
 };
 
 /// More steps than any test needs: a pod that never settles is a bug.

@@ -98,7 +98,7 @@ async fn write(
         return unchanged(StatusCode::SERVICE_UNAVAILABLE, &"the agent is stopping");
     };
     let mut all = described.iter().filter_map(|pod| model::read::<Pod>(pod).ok());
-    if let Some(user) = all.find(|pod| agent_core::trash::is_user(pod, &folder)) {
+    if let Some(user) = all.find(|pod| agent_core::storage::trash::is_user(pod, &folder)) {
         let name = user.metadata.name.unwrap_or_default();
         return unchanged(
             StatusCode::CONFLICT,

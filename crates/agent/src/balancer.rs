@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::balancer::{HealthCheck, announcements};
+use agent_core::network::balancer::{HealthCheck, announcements};
 use axum::{
     Router,
     http::{StatusCode, header::CONTENT_TYPE},

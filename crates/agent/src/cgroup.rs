@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::resources::{CPU_PERIOD_US, Limits};
+use agent_core::pod::resources::{CPU_PERIOD_US, Limits};
 
 use super::command::{CommandError, Netns, run};
 

@@ -1,11 +1,12 @@
 //! Deletes connection-tracking entries that no longer match the rules, and counts all entries.
 //!
-//! In: the list from `agent_core::rules::stale`. Out: the entries are deleted. Without the tool
-//! `conntrack` (Debian package of that name) no entry is deleted; [`Conntrack::problem`] says so.
+//! In: the list from `agent_core::network::rules::stale`. Out: the entries are deleted. Without the
+//! tool `conntrack` (Debian package of that name) no entry is deleted; [`Conntrack::problem`] says
+//! so.
 
 use std::time::Duration;
 
-use agent_core::rules::{Family, StaleFlow, UdpFronts, stale_entries};
+use agent_core::network::rules::{Family, StaleFlow, UdpFronts, stale_entries};
 
 use super::command::{CommandError, Netns, blocking, run};
 

@@ -19,8 +19,8 @@ use std::{
 
 use agent_core::{
     Assignment,
-    assignment::Mount,
-    volumes::{File, Files, HostKind, Source, VolumeSpec},
+    pod::assignment::Mount,
+    storage::volumes::{File, Files, HostKind, Source, VolumeSpec},
 };
 use nix::{
     errno::Errno,
@@ -208,7 +208,7 @@ impl Disk {
     /// The text of a seccomp profile, a file in `seccomp` in the agent's folder.
     pub fn seccomp_profile(&self, path: &str) -> io::Result<String> {
         let folder = self.beside("seccomp");
-        let inside = agent_core::volumes::inside(path).map_err(io::Error::other)?;
+        let inside = agent_core::storage::volumes::inside(path).map_err(io::Error::other)?;
         let file = folder.join(inside);
         fs::read_to_string(&file).map_err(|e| {
             let text = format!("seccomp profile {}: {e}; copy it there", file.display());
@@ -463,7 +463,7 @@ fn host(path: &Path, kind: HostKind) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use agent_core::volumes::VolumeSpec;
+    use agent_core::storage::volumes::VolumeSpec;
     use model::Key;
 
     use super::*;

@@ -22,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use agent_core::dns::{Resolvers, Zone};
+use agent_core::network::dns::{Resolvers, Zone};
 use hickory_proto::op::{Message, ResponseCode};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, BufWriter},

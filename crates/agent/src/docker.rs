@@ -41,16 +41,18 @@ use self::bodies::{NodeParts, container_body, container_name, mounts, reference,
 pub(super) use self::terminals::dial_error;
 use agent_core::{
     Assignment,
-    credentials::{Credential, CredentialNeed},
-    ipam::Addresses,
-    machine::{Error, FoundImage, MachinePod, Make},
-    probe::{Action, Kind, Outcome},
-    registry::Login,
-    resources,
-    resources::Limits,
-    sandbox::{NetworkMode, Users},
-    security::{Profile, Security, SecurityModules},
-    seen::{Container, Exit, Sandbox, State, labels},
+    network::ipam::Addresses,
+    pod::{
+        credentials::{Credential, CredentialNeed},
+        probe::{Action, Kind, Outcome},
+        registry::Login,
+        resources,
+        resources::Limits,
+        sandbox::{NetworkMode, Users},
+        security::{Profile, Security, SecurityModules},
+        state::{Container, Exit, Sandbox, State, labels},
+    },
+    runtime::{Error, FoundImage, MachinePod, Make},
 };
 use model::{Key, Timestamp};
 use streaming::{Command, Size, multiplex::Source};
@@ -1011,7 +1013,7 @@ mod tests {
     #[test]
     fn a_folder_of_a_file_server_is_mounted_by_the_engine() {
         let (volume, path) = ("photos".to_owned(), "/photos".to_owned());
-        let at = |sub_path: &str| agent_core::assignment::Mount {
+        let at = |sub_path: &str| agent_core::pod::assignment::Mount {
             volume: volume.clone(),
             path: path.clone(),
             sub_path: sub_path.to_owned(),

@@ -7,10 +7,10 @@ use std::{
 
 use agent_core::{
     Assignment, Step,
-    eviction::Eviction,
-    machine::{Error, Make},
-    pods::{Effect, Event, Location, Missing, PodTarget, Pods, Settings},
-    probe::Outcome,
+    node_status::eviction::Eviction,
+    pod::probe::Outcome,
+    pod_manager::{Effect, Event, Location, Missing, PodTarget, Pods, Settings},
+    runtime::{Error, Make},
 };
 use futures_util::{StreamExt, stream::BoxStream};
 use model::{
@@ -407,7 +407,7 @@ async fn post_started<R: Runtime>(
     runtime: &R,
     id: &str,
     name: &str,
-    hook: &agent_core::probe::Action,
+    hook: &agent_core::pod::probe::Action,
     ip: Option<std::net::IpAddr>,
 ) -> Result<Option<String>, Error> {
     match runtime.act(hook, id, ip, POST_START).await {

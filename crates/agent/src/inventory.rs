@@ -1,9 +1,9 @@
 //! The folders of claims on the node and in its trash, kept in step with the volumes that the
-//! servers send. `agent_core::trash` decides.
+//! servers send. `agent_core::storage::trash` decides.
 
 use std::io;
 
-use agent_core::{
+use agent_core::storage::{
     trash,
     trash::{Removal, Retention},
     volumes,

@@ -1,4 +1,4 @@
-//! Writes the rules of `agent_core::rules` into the kernel.
+//! Writes the rules of `agent_core::network::rules` into the kernel.
 //!
 //! In: a [`Ruleset`] for IPv4 or for IPv6. Out: the chains in the kernel. The `iptables` crate
 //! places the jumps from built-in chains one by one. The chains themselves are written by one
@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::rules::{
+use agent_core::network::rules::{
     ChainKey, FIXED_CHAINS, Family, JUMPS, Jump, Ruleset, Table, diff, is_ours,
 };
 use iptables::IPTables;

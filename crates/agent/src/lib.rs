@@ -67,20 +67,24 @@ use std::{
 
 use agent_core::{
     DesiredState, MachineFacts,
-    dns::{LISTEN_PORT, Resolvers, SearchPath},
-    encryption::Keyring,
-    files::{PodDns, node_resolv_conf, search_domains},
-    ipam::PodRange,
-    paths::Tunnel,
-    pods::Settings,
-    pressure::Condition,
-    routes::REACH_CONDITION,
-    rules,
-    rules::{HostPort, LocalPod},
-    services::is_of_service,
-    shutdown,
-    shutdown::PriorityGroup,
-    static_pod,
+    network::{
+        dns::{LISTEN_PORT, Resolvers, SearchPath},
+        encryption::Keyring,
+        ipam::PodRange,
+        paths::Tunnel,
+        routes::REACH_CONDITION,
+        rules,
+        rules::{HostPort, LocalPod},
+        services::is_of_service,
+    },
+    node_status::pressure::Condition,
+    pod::{
+        files::{PodDns, node_resolv_conf, search_domains},
+        shutdown,
+        shutdown::PriorityGroup,
+        static_pod,
+    },
+    pod_manager::Settings,
 };
 use axum::Router;
 use bollard::Docker;

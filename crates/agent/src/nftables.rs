@@ -1,4 +1,4 @@
-//! Writes the table of `agent_core::rules::nftables` into the kernel.
+//! Writes the table of `agent_core::network::rules::nftables` into the kernel.
 //!
 //! In: its [`Contents`]. Out: the table in the kernel. Each change is one transaction without a
 //! lock, with only what changed: over netlink when that is elements, else by `nft -f -`. The first
@@ -8,7 +8,7 @@ mod netlink;
 
 use std::{sync::Arc, time::Duration};
 
-use agent_core::rules::{
+use agent_core::network::rules::{
     Family,
     nftables::{Contents, ElementChanges, Listing, diff, element_changes, table},
 };

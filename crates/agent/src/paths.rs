@@ -1,8 +1,8 @@
 //! Finds out by which path packets of pods reach each other node.
 //!
 //! In: the other nodes and the device of the direct path to each of them. Out: the path to use and
-//! the nodes that do not answer, as `agent_core::paths` decides. Called by `agent::proxy`. The same
-//! sockets answer the probes of the other nodes.
+//! the nodes that do not answer, as `agent_core::network::paths` decides. Called by `agent::proxy`.
+//! The same sockets answer the probes of the other nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::paths::{PROBE_BYTES, PROBE_PORT, Path, Paths, Probe, Summary, reply};
+use agent_core::network::paths::{PROBE_BYTES, PROBE_PORT, Path, Paths, Probe, Summary, reply};
 use model::{Cidr, Timestamp};
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt::BindToDevice,

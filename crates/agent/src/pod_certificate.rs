@@ -11,8 +11,8 @@ use std::{
 
 use agent_core::{
     Assignment,
-    credentials::{CertificateNeed, Credential},
-    machine::Error,
+    pod::credentials::{CertificateNeed, Credential},
+    runtime::Error,
 };
 use k8s_openapi::{
     ByteString,

@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use agent_core::{encryption::Slot, paths::TUNNEL_PORT, routes::REACHES_DIRECTLY};
+use agent_core::network::{encryption::Slot, paths::TUNNEL_PORT, routes::REACHES_DIRECTLY};
 
 /// How packets of this node's pods reach the other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::machine::Error;
+use agent_core::runtime::Error;
 use axum::{
     Extension,
     extract::{Request, State},

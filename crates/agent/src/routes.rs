@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{
+use agent_core::network::{
     encryption::Slot,
     paths::Path,
     routes::{Change, Entry, Hop, Routes, diff},

@@ -9,11 +9,13 @@ use std::{
 
 use agent_core::{
     Assignment,
-    credentials::{Credential, CredentialNeed},
-    machine::{Error, FoundImage, MachinePod, Make},
-    probe::{Action, Kind, Outcome},
-    registry::Login,
-    resources::Limits,
+    pod::{
+        credentials::{Credential, CredentialNeed},
+        probe::{Action, Kind, Outcome},
+        registry::Login,
+        resources::Limits,
+    },
+    runtime::{Error, FoundImage, MachinePod, Make},
 };
 use futures_util::stream::BoxStream;
 pub use ingress::stream::Duplex;

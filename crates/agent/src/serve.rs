@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use agent_core::pods::Missing;
+use agent_core::pod_manager::Missing;
 use axum::{
     Extension, Json, Router,
     body::Body,

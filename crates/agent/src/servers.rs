@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use agent_core::{
     Assignment,
-    credentials::{Credential, CredentialNeed},
-    machine::Error,
+    pod::credentials::{Credential, CredentialNeed},
+    runtime::Error,
 };
 use hyper::{Method, Request, body::Bytes, header::CONTENT_TYPE};
 use k8s_openapi::api::authentication::v1::TokenRequest;

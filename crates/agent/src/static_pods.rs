@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
-use agent_core::static_pod;
+use agent_core::pod::static_pod;
 use model::{NodeName, Object, text};
 
 /// The pods of a folder, and the problems in its files, each with the file's path. A folder that

@@ -1,7 +1,7 @@
 //! Looks at a machine before it becomes a node. Changes nothing on it.
 //!
-//! In: the settings of the agent. Out: the facts that `agent_core::survey` judges. Called when an
-//! agent starts, and by `mainstay agent join --check`.
+//! In: the settings of the agent. Out: the facts that `agent_core::node_status::preflight` judges.
+//! Called when an agent starts, and by `mainstay agent join --check`.
 
 use std::{
     io::ErrorKind,
@@ -12,10 +12,8 @@ use std::{
 };
 
 use agent_core::{
-    encryption::Slot,
-    paths::TUNNEL_PORT,
-    rules::ProxyMode,
-    survey::{Engine, Machine},
+    network::{encryption::Slot, paths::TUNNEL_PORT, rules::ProxyMode},
+    node_status::preflight::{Engine, Machine},
 };
 use bollard::Docker;
 use tokio::{net::TcpStream, time::timeout};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use agent_core::seen::labels;
+use agent_core::pod::state::labels;
 use bollard::{
     Docker,
     models::{ContainerNetworkStats, ContainerSummary},

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{paths::TUNNEL_PORT, routes::Peers};
+use agent_core::network::{paths::TUNNEL_PORT, routes::Peers};
 use model::Cidr;
 use serde::Deserialize;
 

@@ -16,9 +16,9 @@ use std::{
 };
 
 use agent_core::{
-    pressure::{Signal, Supply},
-    probe::{Kind, Outcome},
-    rules::Refusals,
+    network::rules::Refusals,
+    node_status::pressure::{Signal, Supply},
+    pod::probe::{Kind, Outcome},
 };
 use bollard::{
     Docker,

@@ -18,7 +18,7 @@ use k8s_openapi::{
 use kinds::{BackendProtocol, Network, external_name, may_alias};
 use model::{Key, Object, Objects};
 
-use agent_core::rules::{conditions, slices_of};
+use agent_core::network::rules::{conditions, slices_of};
 
 /// A server outside the cluster, whose addresses the proxy looks up in DNS.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use std::{
 
 use agent_core::{
     Step,
-    credentials::Credential,
-    machine::Error,
-    pods::{Effect, Event},
+    pod::credentials::Credential,
+    pod_manager::{Effect, Event},
+    runtime::Error,
 };
 use leader::{Reply, Session};
 use model::{

@@ -1,6 +1,6 @@
 //! The events of a world.
 
-use agent_core::pods::Effect;
+use agent_core::pod_manager::Effect;
 use model::{
     NodeName, Revision,
     session::{ToAgent, ToServer},

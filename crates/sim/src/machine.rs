@@ -8,10 +8,12 @@ use std::{
 
 use agent_core::{
     Assignment, Step,
-    ipam::Addresses,
-    machine::{Error, FoundImage, MachinePod, Make},
-    probe::{Kind, Outcome},
-    seen::{Container, Exit, Sandbox, State},
+    network::ipam::Addresses,
+    pod::{
+        probe::{Kind, Outcome},
+        state::{Container, Exit, Sandbox, State},
+    },
+    runtime::{Error, FoundImage, MachinePod, Make},
 };
 use model::Timestamp;
 

@@ -9,9 +9,9 @@ use std::{
 use agent_core::{
     DesiredState, MachineFacts, NodeFacts,
     fencing::{Fence, FenceRecord, LEASE, Poll},
-    files::PodDns,
-    ipam::PodRange,
-    pods::{Effect, Event, Pods, Settings},
+    network::ipam::PodRange,
+    pod::files::PodDns,
+    pod_manager::{Effect, Event, Pods, Settings},
 };
 use k8s_openapi::{
     api::core::v1::{Node as CoreNode, NodeStatus, NodeSystemInfo, Pod},

@@ -5,7 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use agent_core::{Assignment, machine::Error, trash, trash::Retention, volumes::Source};
+use agent_core::{
+    Assignment,
+    runtime::Error,
+    storage::{trash, trash::Retention, volumes::Source},
+};
 use model::{Objects, Timestamp, TrashedFolder, VolumeFolder};
 
 /// The rows of a folder: for each, the name of the pod that wrote it.

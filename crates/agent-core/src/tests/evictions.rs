@@ -6,7 +6,7 @@ use expect_test::expect;
 use serde_json::json;
 
 use super::{World, one};
-use crate::eviction::Eviction;
+use crate::node_status::eviction::Eviction;
 
 fn lacks_memory() -> Eviction {
     Eviction::new("The node was low on resource: memory. ".to_owned(), Duration::from_secs(1))

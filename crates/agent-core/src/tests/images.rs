@@ -4,7 +4,7 @@ use expect_test::expect;
 use serde_json::json;
 
 use super::{World, one};
-use crate::seen::Image;
+use crate::pod::state::Image;
 
 fn world(policy: &str) -> World {
     let mounts = json!([{"name": "model", "mountPath": "/model", "subPath": "small"}]);

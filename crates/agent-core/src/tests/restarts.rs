@@ -4,7 +4,10 @@ use expect_test::expect;
 use serde_json::json;
 
 use super::World;
-use crate::{ipam::Addresses, seen::State, status::status};
+use crate::{
+    network::ipam::Addresses,
+    pod::{state::State, status::status},
+};
 
 #[test]
 fn a_pod_keeps_its_address_while_its_sandbox_is_started_again() {

@@ -144,7 +144,7 @@ impl Drop for Restore {
 
 #[cfg(test)]
 mod tests {
-    use agent_core::trash::Retention;
+    use agent_core::storage::trash::Retention;
 
     use super::{super::tests::folder, *};
 

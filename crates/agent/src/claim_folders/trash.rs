@@ -5,7 +5,7 @@
 
 use std::{fs, io, path::PathBuf};
 
-use agent_core::trash::Retention;
+use agent_core::storage::trash::Retention;
 use model::{CommitRange, Timestamp, TrashedFolder};
 
 use super::{ClaimFolders, Label, TRASH, absent_is_fine, rename};

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::dns::{
+use agent_core::network::dns::{
     Answer, Data, Lookup, Question, Record as ZoneRecord, Resolvers, TTL_SECONDS, Zone,
 };
 use hickory_proto::{

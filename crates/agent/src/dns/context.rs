@@ -7,7 +7,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use agent_core::dns::SearchPath;
+use agent_core::network::dns::SearchPath;
 use hickory_proto::op::ResponseCode;
 use tokio::sync::watch;
 

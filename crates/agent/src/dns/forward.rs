@@ -1,7 +1,7 @@
 //! Looks up names at the resolvers, and remembers their answers.
 //!
-//! `agent_core::dns` decides how long an answer lives and in which order resolvers are asked.
-//! Clients that wait for the same answer share one question.
+//! `agent_core::network::dns` decides how long an answer lives and in which order resolvers are
+//! asked. Clients that wait for the same answer share one question.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use agent_core::dns::{Cache, Lookup, STALE_TTL_SECONDS, SilentResolvers, lifetime};
+use agent_core::network::dns::{Cache, Lookup, STALE_TTL_SECONDS, SilentResolvers, lifetime};
 use futures_util::{
     FutureExt, StreamExt,
     future::{BoxFuture, Shared},

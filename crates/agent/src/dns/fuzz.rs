@@ -5,7 +5,7 @@ mod engine;
 
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
-use agent_core::dns::{Resolvers, SearchPath, Zone};
+use agent_core::network::dns::{Resolvers, SearchPath, Zone};
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query},
     rr::{Name, RecordType},

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use agent_core::dns::SearchPath;
+use agent_core::network::dns::SearchPath;
 use hickory_proto::op::ResponseCode;
 use tokio::sync::watch;
 
@@ -89,7 +89,7 @@ impl RecentAnswers {
 
 #[cfg(test)]
 mod tests {
-    use agent_core::dns::Resolvers;
+    use agent_core::network::dns::Resolvers;
 
     use super::{super::answer::NameServer, *};
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use agent_core::dns::TTL_SECONDS;
+use agent_core::network::dns::TTL_SECONDS;
 use hickory_proto::{
     op::{Message, MessageType, Query, ResponseCode},
     rr::{Name, RData, Record, RecordType, rdata::CNAME},

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::dns::Lookup;
+use agent_core::network::dns::Lookup;
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::Name,

@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use agent_core::dns::SearchPath;
+use agent_core::network::dns::SearchPath;
 use hickory_proto::{
     op::{MessageType, OpCode, Query},
     rr::{
@@ -323,7 +323,7 @@ async fn find_by_c_library() {
     let (resolver, context) = (TestResolver::start().await, Arc::<Context>::default());
     let domains = ["shop.svc.cluster.local", "svc.cluster.local", "cluster.local"];
     context.set_search_paths([(Ipv4Addr::LOCALHOST, SearchPath::new(domains))].into());
-    let at = SocketAddr::from((Ipv4Addr::LOCALHOST, agent_core::dns::DNS_PORT));
+    let at = SocketAddr::from((Ipv4Addr::LOCALHOST, agent_core::network::dns::DNS_PORT));
     let _dns = start_at(at, vec![resolver.address].into(), context.clone()).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("resolv.conf");

@@ -4,14 +4,16 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use agent_core::{
     Assignment, ContainerSpec,
-    assignment::{Device, Mount, VolumeImage},
-    machine::{Error, Make},
-    registry::{Login, TOKEN_USER, host_of},
-    resources,
-    resources::Limits,
-    sandbox::{NetworkMode, Users},
-    seen::labels,
-    volumes::{HostKind, Source},
+    pod::{
+        assignment::{Device, Mount, VolumeImage},
+        registry::{Login, TOKEN_USER, host_of},
+        resources,
+        resources::Limits,
+        sandbox::{NetworkMode, Users},
+        state::labels,
+    },
+    runtime::{Error, Make},
+    storage::volumes::{HostKind, Source},
 };
 use bollard::{
     auth::DockerCredentials,

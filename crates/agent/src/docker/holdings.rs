@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use agent_core::machine::Error;
+use agent_core::runtime::Error;
 use bollard::query_parameters::{
     InspectContainerOptionsBuilder, ListImagesOptions, RemoveImageOptions,
 };

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::registry::{ClientConfig, HelperCall, Login};
+use agent_core::pod::registry::{ClientConfig, HelperCall, Login};
 
 use crate::command::{CommandError, Netns, run};
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use agent_core::{Assignment, volumes::Source};
+use agent_core::{Assignment, storage::volumes::Source};
 use tokio::{net::lookup_host, time::timeout};
 
 use crate::command::{CommandError, Netns, run};

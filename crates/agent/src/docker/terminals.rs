@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::machine::Error;
+use agent_core::runtime::Error;
 use bollard::{
     exec::{CreateExecOptions, ResizeExecOptions},
     query_parameters::ResizeContainerTTYOptionsBuilder,

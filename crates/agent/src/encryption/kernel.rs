@@ -148,7 +148,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use agent_core::encryption::PublicKey;
+    use agent_core::network::encryption::PublicKey;
 
     use super::*;
 

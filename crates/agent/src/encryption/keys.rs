@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use agent_core::encryption::{PublicKey, Slot};
+use agent_core::network::encryption::{PublicKey, Slot};
 use gotatun::x25519;
 use model::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,9 @@
 //! Encrypts the packets between pods of different nodes with WireGuard.
 //!
 //! In: the keyrings of the other nodes, the node's own address and pod range, and the time. Out:
-//! the node's own keyring, and a WireGuard device for each slot of `agent_core::encryption`. Called
-//! by `agent::proxy`; the routes of `agent::routes` decide which packets take the devices.
+//! the node's own keyring, and a WireGuard device for each slot of
+//! `agent_core::network::encryption`. Called by `agent::proxy`; the routes of `agent::routes`
+//! decide which packets take the devices.
 //!
 //! The kernel's WireGuard is used where there is one, else one in this process. WireGuard drops the
 //! packets of a node that come from other addresses than those of its pods.
@@ -19,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{
+use agent_core::network::{
     encryption::{Keyring, Protection, PublicKey, Slot},
     routes::Peers,
 };
@@ -84,7 +85,7 @@ pub struct Settings {
     pub clock: fn() -> Timestamp,
 }
 
-/// The name of the device of a slot. `agent_core::rules` matches both names.
+/// The name of the device of a slot. `agent_core::network::rules` matches both names.
 pub fn device(slot: Slot) -> &'static str {
     match slot {
         Slot::First => "podwg0",

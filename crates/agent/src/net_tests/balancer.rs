@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io::ErrorKind, net::Ipv4Addr};
 
-use agent_core::{
+use agent_core::network::{
     balancer::HealthCheck,
     rules::{Family, ProxyMode},
 };

@@ -2,7 +2,7 @@
 
 use std::{fs, net::Ipv4Addr, path::Path, process::Command};
 
-use agent_core::rules::Facts;
+use agent_core::network::rules::Facts;
 use bollard::Docker;
 use model::{NodeName, Revision};
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::encryption::{Keyring, Slot};
+use agent_core::network::encryption::{Keyring, Slot};
 use model::{Revision, Timestamp};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, setsockopt, socket,

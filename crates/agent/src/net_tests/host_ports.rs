@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, net::Ipv4Addr};
 
-use agent_core::rules::{Facts, Family, HostPort, build, host_ports};
+use agent_core::network::rules::{Facts, Family, HostPort, build, host_ports};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 

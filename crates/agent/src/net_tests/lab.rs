@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::rules::{Facts, Family, ProxyMode, SERVICE_NAME_LABEL};
+use agent_core::network::rules::{Facts, Family, ProxyMode, SERVICE_NAME_LABEL};
 use model::{Cidr, NodeName, Object};
 use serde_json::{Value, json};
 use tempfile::TempDir;

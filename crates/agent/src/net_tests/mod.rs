@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{
+use agent_core::network::{
     dns::{LISTEN_PORT, Resolvers, Zone},
     paths::Tunnel,
     routes::{Entry, Hop, Routes},

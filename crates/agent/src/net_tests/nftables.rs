@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
-use agent_core::rules::{Family, ProxyMode};
+use agent_core::network::rules::{Family, ProxyMode};
 use model::Object;
 use proptest::{
     bool::ANY,

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{encryption::Keyring, rules::Facts};
+use agent_core::network::{encryption::Keyring, rules::Facts};
 use model::{NodeName, Object, Revision};
 use serde_json::json;
 use tempfile::TempDir;
@@ -167,7 +167,7 @@ fn node_at(net: &str, number: u8, keyring: Option<Keyring>) -> Object {
         "spec": {"podCIDR": format!("10.244.{number}.0/24")},
         "status": {
             "addresses": addresses,
-            "conditions": [condition("Ready"), condition(agent_core::routes::REACH_CONDITION)],
+            "conditions": [condition("Ready"), condition(agent_core::network::routes::REACH_CONDITION)],
         },
     });
     object(value, "v1", "Node")
@@ -216,8 +216,10 @@ async fn pods_reach_other_nodes_on_any_network() {
     }
     assert_eq!(calls(&p1, (there, 8080)), ["p2 called by 10.244.1.5"]);
     both.iter().for_each(|ip| assert_eq!(send_much(&p1, &p2, *ip), 100 << 10, "{ip}"));
-    let sent =
-        format!("conntrack -L -s 192.168.7.1 -p udp --dport {}", agent_core::paths::TUNNEL_PORT);
+    let sent = format!(
+        "conntrack -L -s 192.168.7.1 -p udp --dport {}",
+        agent_core::network::paths::TUNNEL_PORT
+    );
     assert_eq!(fabric.run("n1", &sent), "", "the tunnel takes no entries");
     // The firewall of the node does not keep its pods from Services that the node itself answers.
     serve(&fabric.path("n1"), "api", 6443);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use admission::network::{Connection, refusals, resolved};
-use agent_core::rules::{Facts, Family, LocalPod, build};
+use agent_core::network::rules::{Facts, Family, LocalPod, build};
 use k8s_openapi::api::{core::v1::Pod, networking::v1::NetworkPolicy};
 use serde_json::{Value, json};
 use testutil::Cluster;

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, net::Ipv4Addr};
 
-use agent_core::rules::{Facts, Family, LocalPod, build};
+use agent_core::network::rules::{Facts, Family, LocalPod, build};
 use k8s_openapi::api::{core::v1::Pod, networking::v1::NetworkPolicy};
 use serde_json::json;
 

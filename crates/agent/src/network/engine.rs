@@ -1,7 +1,7 @@
 //! The network of the pods in Docker.
 //!
 //! Only some pods need it: those whose containers have users of their own or another runtime
-//! ([`agent_core::sandbox::NetworkMode::Engine`]). It uses the bridge that the agent made, so
+//! ([`agent_core::pod::sandbox::NetworkMode::Engine`]). It uses the bridge that the agent made, so
 //! nothing is lost when `docker network prune` removes it. Older agents had it for all pods, and
 //! Docker made the bridge.
 

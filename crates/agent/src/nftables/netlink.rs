@@ -2,7 +2,7 @@
 
 use std::io;
 
-use agent_core::rules::{
+use agent_core::network::rules::{
     Family,
     nftables::{Data, ElementChanges, TABLE_NAME},
 };

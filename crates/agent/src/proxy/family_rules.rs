@@ -5,7 +5,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use agent_core::{
+use agent_core::network::{
     rules::{Facts, Family, Renderer, UdpFronts, stale},
     services::Services,
 };

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use agent_core::{
+use agent_core::network::{
     balancer::{health_checks, held, held_for_gateways, own_address},
     dns::{Resolvers, Zone},
     encryption::{Keyring, Protection, closed_ranges, protections},
@@ -411,7 +411,7 @@ impl Loop {
         };
         let used: BTreeMap<Cidr, Path> =
             peers.keys().filter_map(|range| Some((*range, path_of(*range)?))).collect();
-        let mut want = agent_core::routes::routes(&peers, tunnel, path_of);
+        let mut want = agent_core::network::routes::routes(&peers, tunnel, path_of);
         if self.config.encryption.is_required {
             want.extend([refusal_of_strangers(self.config.facts.cluster_cidr)]);
         }

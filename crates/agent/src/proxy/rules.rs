@@ -2,7 +2,7 @@
 //!
 //! In: a [`Program`]. Out: what it says is in the kernel, and nothing of the other mode.
 
-use agent_core::rules::{Family, Program};
+use agent_core::network::rules::{Family, Program};
 
 use super::super::{
     command::{CommandError, Netns},

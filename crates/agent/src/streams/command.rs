@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent_core::machine::Error;
+use agent_core::runtime::Error;
 use hyper::body::Bytes;
 use streaming::{
     Command, Size, StreamEnd,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_core::pods::{Missing, PodTarget};
+use agent_core::pod_manager::{Missing, PodTarget};
 use axum::{
     Router,
     body::Body,

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use agent_core::{
+use agent_core::node_status::{
     eviction::PodUse,
     pressure::{Signal, Supply},
 };

@@ -1,6 +1,6 @@
 //! Keeps the node from running out of memory, disk space and process ids: measures the free
-//! amounts, and carries out the decisions of `agent_core::pressure`, `agent_core::eviction` and
-//! `agent_core::image_sweep`.
+//! amounts, and carries out the decisions of `agent_core::node_status::pressure`,
+//! `agent_core::node_status::eviction` and `agent_core::node_status::image_gc`.
 //!
 //! In: the node's pods and the machine's counts. Out: evictions for the driver of pods, removals of
 //! images and of deleted volumes, and the node's conditions ([`Upkeep::conditions`]). Checks never
@@ -18,11 +18,13 @@ use std::{
 };
 
 use agent_core::{
-    eviction,
-    eviction::{Eviction, PodUse},
-    image_sweep::{ImageRules, ImageUses},
-    pressure::{Condition, EvictionRules, HARD_GRACE, Pressure, Shortage, Signal, Supply},
-    trash::Retention,
+    node_status::{
+        eviction,
+        eviction::{Eviction, PodUse},
+        image_gc::{ImageRules, ImageUses},
+        pressure::{Condition, EvictionRules, HARD_GRACE, Pressure, Shortage, Signal, Supply},
+    },
+    storage::trash::Retention,
 };
 use k8s_openapi::api::core::v1::Pod;
 use model::Timestamp;

@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use agent_core::{image_sweep::StoredImage, machine::Error};
+use agent_core::{node_status::image_gc::StoredImage, runtime::Error};
 use model::Timestamp;
 
 use crate::{disk::replace, docker::Machine};

@@ -1,8 +1,8 @@
-//! Erases folders from the node's trash, as `agent_core::trash` decides.
+//! Erases folders from the node's trash, as `agent_core::storage::trash` decides.
 
 use std::{io, os::unix::fs::MetadataExt, path::Path};
 
-use agent_core::{trash, trash::Retention};
+use agent_core::storage::{trash, trash::Retention};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::{claim_folders::ClaimFolders, clock};

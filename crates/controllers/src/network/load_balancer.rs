@@ -3,7 +3,8 @@
 //! Without a pool, all of these Services share the addresses of the nodes, so each port belongs to
 //! one Service: a Service keeps its port, and the oldest Service that waits for the port is next.
 //! With a pool, each Service has its own address. Agents program the addresses in
-//! `status.loadBalancer`, and one agent holds each address of the pool (`agent_core::balancer`).
+//! `status.loadBalancer`, and one agent holds each address of the pool
+//! (`agent_core::network::balancer`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,0 +1,10 @@
+//! The network of a node: pod addresses, routes, Service rules, DNS and encryption.
+
+pub mod balancer;
+pub mod dns;
+pub mod encryption;
+pub mod ipam;
+pub mod paths;
+pub mod routes;
+pub mod rules;
+pub mod services;
