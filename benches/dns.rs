@@ -11,7 +11,7 @@ use std::{
 
 use k8s_openapi::api::core::v1::Service;
 use mainstay::{
-    agent::dns::{Context, Dns},
+    agent::network::dns::{Context, Dns},
     agent_core::network::dns::{Resolvers, SearchPath, Zone},
 };
 use serde_json::json;

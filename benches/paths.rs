@@ -10,9 +10,9 @@ use std::{
 };
 
 use mainstay::{
-    agent::{
+    agent::network::{
+        Network,
         encryption::Settings,
-        network::Network,
         proxy::{Config, Proxy, ProxyInput, Report},
         reach::Reach,
     },

@@ -15,8 +15,10 @@ use bollard::{
 };
 use mainstay::{
     agent::{
-        claim_folders::ClaimFolders, disk::Disk, docker::Machine, driver, driver::Observation,
-        image,
+        pod_workers,
+        pod_workers::Observation,
+        runtime::{docker::DockerRuntime, pause_image},
+        storage::{claim_directories::ClaimDirectories, disk::Disk},
     },
     agent_core::{NodeFacts, network::ipam::PodRange, pod::files::PodDns, pod_manager::Settings},
     model::{NodeName, Object, Objects},
@@ -38,12 +40,12 @@ const RANGE: &str = "10.244.1.0/24";
 const BRIDGE: &str = "mainstay-bench";
 
 pub(crate) fn run() -> Result<()> {
-    agent_core::inside("pods", async { with_agent(Measurement::Pods).await.unwrap() });
+    node::inside("pods", async { with_agent(Measurement::Pods).await.unwrap() });
     Ok(())
 }
 
 pub(crate) fn start() -> Result<()> {
-    agent_core::inside("start", async { with_agent(Measurement::Start).await.unwrap() });
+    node::inside("start", async { with_agent(Measurement::Start).await.unwrap() });
     Ok(())
 }
 
@@ -58,12 +60,12 @@ async fn with_agent(measurement: Measurement) -> Result<()> {
         Measurement::Pods => "pods: 20 pods on one agent, image present",
         Measurement::Start => "start: one pod on an agent, image present",
     });
-    agent_core::prepare(BRIDGE, "10.246.1.0/24").await;
+    node::prepare(BRIDGE, "10.246.1.0/24").await;
     let dir = tempfile::tempdir()?;
     let at = |name: &str| dir.path().join(name);
-    let disk = Disk::new(at("disk"), at("memory"), ClaimFolders::new(at("volumes")));
-    let machine = Machine::connect(&agent_core::socket(), disk).await?;
-    machine.join_pods_to(agent_core::network(RANGE)).await?;
+    let disk = Disk::new(at("disk"), at("memory"), ClaimDirectories::new(at("volumes")));
+    let machine = DockerRuntime::connect(&node::socket(), disk).await?;
+    machine.join_pods_to(node::network(RANGE)).await?;
     let docker = machine.docker();
     let facts = NodeFacts {
         name: NodeName::new("n1"),
@@ -78,7 +80,7 @@ async fn with_agent(measurement: Measurement) -> Result<()> {
         host: String::new(),
     };
     let settings = Settings { node: facts, dns, range: PodRange::parse(RANGE) };
-    let (handle, mut seen, task) = driver::start(machine, settings);
+    let (handle, mut seen, task) = pod_workers::start(machine, settings);
     handle.desired(Objects::default()).await?;
     // The first pod loads the sandbox image.
     agent(&handle, &mut seen, 1).await?;
@@ -108,7 +110,7 @@ fn pod(n: usize) -> Result<Object> {
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": format!("web-{n}"), "namespace": "shop", "uid": uid(n)},
         "spec": {"terminationGracePeriodSeconds": 0, "containers": [{
-            "name": "web", "image": agent_core::IMAGE, "imagePullPolicy": "IfNotPresent",
+            "name": "web", "image": node::IMAGE, "imagePullPolicy": "IfNotPresent",
             "args": ["serve", "8080"]}]},
     }))?)
 }
@@ -119,7 +121,7 @@ fn uid(n: usize) -> String {
 
 /// The milliseconds from the desired set to all pods running; removes the pods afterwards.
 async fn agent(
-    handle: &driver::PodsHandle<Machine>,
+    handle: &pod_workers::PodsHandle<DockerRuntime>,
     seen: &mut tokio::sync::mpsc::Receiver<Observation>,
     count: usize,
 ) -> Result<f64> {
@@ -140,7 +142,7 @@ async fn agent(
     let took = common::ms(begun.elapsed());
     handle.desired(Objects::default()).await?;
     let gone = async {
-        while !agent_core::leftovers().await.is_empty() {
+        while !node::leftovers().await.is_empty() {
             // The agent reports each pod that is gone.
             let _told =
                 tokio::time::timeout(std::time::Duration::from_millis(200), seen.recv()).await;
@@ -154,7 +156,7 @@ async fn agent(
 /// afterwards.
 fn docker_run() -> Result<f64> {
     let docker = |args: &[&str]| -> Result<String> {
-        let host = format!("unix://{}", agent_core::socket());
+        let host = format!("unix://{}", node::socket());
         let output = Command::new("docker").env("DOCKER_HOST", host).args(args).output()?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         if output.status.success() {
@@ -164,7 +166,7 @@ fn docker_run() -> Result<f64> {
         }
     };
     let begun = Instant::now();
-    let id = docker(&["run", "-d", "--network", BRIDGE, agent_core::IMAGE, "serve", "8080"])?;
+    let id = docker(&["run", "-d", "--network", BRIDGE, node::IMAGE, "serve", "8080"])?;
     let took = common::ms(begun.elapsed());
     docker(&["rm", "-f", id.trim()])?;
     Ok(took)
@@ -199,8 +201,8 @@ async fn raw(docker: &Docker) -> Result<f64> {
 async fn raw_pod(docker: &Docker) -> Result<[String; 2]> {
     let words = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect());
     let sandbox = ContainerCreateBody {
-        image: Some(image::SANDBOX.to_owned()),
-        cmd: words(&[image::OWN_NETWORK]),
+        image: Some(pause_image::SANDBOX.to_owned()),
+        cmd: words(&[pause_image::OWN_NETWORK]),
         host_config: Some(HostConfig {
             network_mode: Some("host".to_owned()),
             ipc_mode: Some("shareable".to_owned()),
@@ -213,7 +215,7 @@ async fn raw_pod(docker: &Docker) -> Result<[String; 2]> {
     docker.start_container(&sandbox, None).await?;
     let join = Some(format!("container:{sandbox}"));
     let web = ContainerCreateBody {
-        image: Some(agent_core::IMAGE.to_owned()),
+        image: Some(node::IMAGE.to_owned()),
         cmd: Some(vec!["serve".to_owned(), "8080".to_owned()]),
         host_config: Some(HostConfig {
             network_mode: join.clone(),

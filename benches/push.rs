@@ -18,7 +18,7 @@ use bollard::{
     query_parameters::{EventsOptionsBuilder, RemoveContainerOptionsBuilder},
 };
 use futures_util::{Stream, StreamExt};
-use mainstay::agent::image;
+use mainstay::agent::runtime::pause_image;
 
 /// Pairs of a push and its counterpart.
 const PAIRS: usize = 5;
@@ -26,15 +26,14 @@ const PAIRS: usize = 5;
 const NETWORK: &str = "mainstay-bench";
 
 pub(crate) fn run() -> Result<()> {
-    agent_core::inside("push", async { measure().await.unwrap() });
+    node::inside("push", async { measure().await.unwrap() });
     Ok(())
 }
 
 async fn measure() -> Result<()> {
     common::title("push: a one-line change until its container runs");
-    agent_core::prepare(NETWORK, "10.245.1.0/24").await;
-    let docker =
-        Docker::connect_with_unix(&agent_core::socket(), 60, bollard::API_DEFAULT_VERSION)?;
+    node::prepare(NETWORK, "10.245.1.0/24").await;
+    let docker = Docker::connect_with_unix(&node::socket(), 60, bollard::API_DEFAULT_VERSION)?;
     let docker = docker.negotiate_version().await?;
     let dir = tempfile::tempdir()?;
     let cluster = dir.path().join("cluster");
@@ -99,7 +98,7 @@ impl Drop for Dev {
 
 fn start(cluster: &Path) -> Result<Child> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mainstay"));
-    command.args(["dev", "--dir"]).arg(cluster).args(["--docker", &agent_core::socket()]);
+    command.args(["dev", "--dir"]).arg(cluster).args(["--docker", &node::socket()]);
     let log = std::env::var_os("MAINSTAY_BENCH_LOG");
     match log {
         Some(_) => command.stdout(Stdio::null()).env("RUST_LOG", "mainstay=debug"),
@@ -129,7 +128,7 @@ fn manifest(word: &str) -> String {
          web\n    spec:\n      terminationGracePeriodSeconds: 0\n      containers:\n      - name: \
          web\n        image: {}\n        imagePullPolicy: IfNotPresent\n        args: [serve, \
          \"8080\"]\n        env:\n        - name: WORD\n          value: {word}\n",
-        agent_core::IMAGE
+        node::IMAGE
     )
 }
 
@@ -162,14 +161,14 @@ async fn counterpart(docker: &Docker, copy: &Path) -> Result<f64> {
         Some(HostConfig { network_mode: Some(mode.to_owned()), ..HostConfig::default() })
     };
     let sandbox = ContainerCreateBody {
-        image: Some(image::SANDBOX.to_owned()),
+        image: Some(pause_image::SANDBOX.to_owned()),
         host_config: host(NETWORK),
         ..ContainerCreateBody::default()
     };
     let sandbox = docker.create_container(None, sandbox).await?.id;
     docker.start_container(&sandbox, None).await?;
     let web = ContainerCreateBody {
-        image: Some(agent_core::IMAGE.to_owned()),
+        image: Some(node::IMAGE.to_owned()),
         cmd: Some(vec!["serve".to_owned(), "8080".to_owned()]),
         host_config: host(&format!("container:{sandbox}")),
         ..ContainerCreateBody::default()

@@ -11,7 +11,7 @@ use std::{
 };
 
 use mainstay::{
-    agent::{iptables::Iptables, nftables::Nftables},
+    agent::network::{iptables::Iptables, nftables::Nftables},
     agent_core::network::{
         rules::{Facts, Family, Program, ProxyMode, Renderer, SERVICE_NAME_LABEL, diff},
         services::Services,

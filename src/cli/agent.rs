@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     agent,
-    agent::{Agent, survey::Plans},
+    agent::{Agent, preflight::Plans},
     agent_core::{
         network::{dns::Resolvers, paths::Tunnel, rules::ProxyMode},
         node_status::{
@@ -245,7 +245,7 @@ async fn survey(
     let docker = docker_socket(config);
     let (encrypts, proxy) = (config.network.encryption, proxy_mode(config));
     let plans = Plans { folder: dir, docker: &docker, address, listens, encrypts, server, proxy };
-    findings(&agent::survey::look(&plans).await)
+    findings(&agent::preflight::look(&plans).await)
 }
 
 fn docker_socket(config: &AgentConfig) -> PathBuf {
@@ -425,7 +425,7 @@ fn resolvers(config: &AgentConfig) -> Result<Resolvers, String> {
 }
 
 /// What the node may use up; a word that is not understood is an error with its field.
-fn upkeep(config: &AgentConfig) -> Result<agent::upkeep::Rules, String> {
+fn upkeep(config: &AgentConfig) -> Result<agent::eviction_manager::Rules, String> {
     let (eviction, images) = (&config.eviction, &config.images);
     let seconds = Duration::from_secs;
     let signal = |field: &str, name: &str| {
@@ -455,7 +455,7 @@ fn upkeep(config: &AgentConfig) -> Result<agent::upkeep::Rules, String> {
                     must not be above 100"
             .to_owned());
     }
-    Ok(agent::upkeep::Rules {
+    Ok(agent::eviction_manager::Rules {
         eviction: rules,
         images: ImageRules {
             high_percent: images.high_percent,

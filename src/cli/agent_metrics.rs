@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     agent::{
-        claim_folders::FolderSpace,
-        usage::{Look, Vitals},
+        stats::usage::{Look, Vitals},
+        storage::claim_directories::FolderSpace,
     },
     apiserver,
     report::{Sample, kubelet::KUBELET},

@@ -8,7 +8,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{agent_metrics, part_logs};
 use crate::{
-    agent::{
+    agent::stats::{
         rates::Counts,
         traffic::{Counters, Traffic},
         usage::{Look, RootDisk, Running, Usage, Vitals},
@@ -231,7 +231,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::{agent::usage::Detail, model::Timestamp, report::metrics::Metric};
+    use crate::{agent::stats::usage::Detail, model::Timestamp, report::metrics::Metric};
 
     fn usage(container: &str) -> Usage {
         let of = Running {

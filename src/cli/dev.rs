@@ -368,8 +368,8 @@ fn agent_options(dir: &Path, docker: &Path, node: NodeName, address: IpAddr) -> 
 }
 
 /// A developer's disk is often nearly full, and its images are the developer's: only memory counts.
-fn upkeep() -> agent::upkeep::Rules {
-    let mut rules = agent::upkeep::Rules::default();
+fn upkeep() -> agent::eviction_manager::Rules {
+    let mut rules = agent::eviction_manager::Rules::default();
     rules.eviction.hard.retain(|signal, _| *signal == Signal::Memory);
     rules.images.high_percent = 100;
     rules

@@ -11,7 +11,7 @@ use super::{
     part_logs,
 };
 use crate::{
-    agent::{
+    agent::stats::{
         rates::{Counts, Rates},
         summary::summary,
         usage::{Look, RootDisk},

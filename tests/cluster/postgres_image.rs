@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use mainstay::agent::image;
+use mainstay::agent::runtime::pause_image;
 
 use super::world::run;
 
@@ -50,8 +50,8 @@ pub(crate) fn archive(root: &Path) -> Vec<u8> {
         files.entry(in_image(&path)).or_insert_with(|| fs::read(&path).unwrap());
     }
     let files: Vec<_> =
-        files.iter().map(|(path, bytes)| image::File { path, mode: 0o755, bytes }).collect();
-    image::archive(IMAGE, &files, &["/bin/sh", "-ec"]).unwrap()
+        files.iter().map(|(path, bytes)| pause_image::File { path, mode: 0o755, bytes }).collect();
+    pause_image::archive(IMAGE, &files, &["/bin/sh", "-ec"]).unwrap()
 }
 
 /// The shared libraries that a binary loads: from the packages, or else from this machine.

@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mainstay::{agent::image, agent_core::pod::state::labels};
+use mainstay::{agent::runtime::pause_image, agent_core::pod::state::labels};
 use serde_json::{Value, json};
 
 /// The nodes share the disk of the machine that runs the tests, however full it is.
@@ -663,10 +663,10 @@ fn image_file() -> &'static Path {
         run(rustc);
         let program = fs::read(out).unwrap();
         let dirs = ["proc", "sys", "dev", "etc", "tmp"].map(|d| format!("{d}/.keep"));
-        let mut files = vec![image::File { path: "testpod", mode: 0o755, bytes: &program }];
-        files.extend(dirs.iter().map(|path| image::File { path, mode: 0o644, bytes: b"" }));
+        let mut files = vec![pause_image::File { path: "testpod", mode: 0o755, bytes: &program }];
+        files.extend(dirs.iter().map(|path| pause_image::File { path, mode: 0o644, bytes: b"" }));
         let tar = dir.path().join("image.tar");
-        fs::write(&tar, image::archive(IMAGE, &files, &["/testpod"]).unwrap()).unwrap();
+        fs::write(&tar, pause_image::archive(IMAGE, &files, &["/testpod"]).unwrap()).unwrap();
         (dir, tar)
     };
     &FILE.get_or_init(make).1

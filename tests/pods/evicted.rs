@@ -5,7 +5,7 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::Pod;
 use mainstay::{
-    agent::upkeep::{Rules, Upkeep},
+    agent::eviction_manager::{Rules, Upkeep},
     agent_core::node_status::pressure::{Condition, Signal, Threshold},
 };
 use serde_json::{Value, json};

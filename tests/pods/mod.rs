@@ -16,12 +16,10 @@ use futures_util::StreamExt;
 use k8s_openapi::api::core::v1::ContainerStatus;
 use mainstay::{
     agent::{
-        claim_folders::ClaimFolders,
-        disk::Disk,
-        docker::Machine,
-        driver,
-        driver::{Observation, PodsHandle},
-        runtime::{LogOptions, Runtime},
+        pod_workers,
+        pod_workers::{Observation, PodsHandle},
+        runtime::{LogOptions, Runtime, docker::DockerRuntime},
+        storage::{claim_directories::ClaimDirectories, disk::Disk},
     },
     agent_core::{NodeFacts, network::ipam::PodRange, pod::files::PodDns, pod_manager::Settings},
     model::{NodeName, Object, session::ObservedPod},
@@ -36,7 +34,7 @@ const RANGE: &str = "10.244.1.0/24";
 
 /// The pod driver of one agent, and its reports so far.
 struct Agent {
-    handle: PodsHandle<Machine>,
+    handle: PodsHandle<DockerRuntime>,
     seen: mpsc::Receiver<Observation>,
     task: JoinHandle<()>,
     pods: BTreeMap<String, ObservedPod>,
@@ -45,9 +43,9 @@ struct Agent {
 
 impl Agent {
     async fn start(dir: &std::path::Path) -> Self {
-        let claims = ClaimFolders::new(dir.join("volumes"));
+        let claims = ClaimDirectories::new(dir.join("volumes"));
         let disk = Disk::new(dir.join("disk"), dir.join("memory"), claims);
-        let machine = Machine::connect(&node::socket(), disk).await.unwrap();
+        let machine = DockerRuntime::connect(&node::socket(), disk).await.unwrap();
         machine.join_pods_to(node::network(RANGE)).await.unwrap();
         let settings = Settings {
             node: NodeFacts {
@@ -64,7 +62,7 @@ impl Agent {
             },
             range: PodRange::parse(RANGE),
         };
-        let (handle, seen, task) = driver::start(machine, settings);
+        let (handle, seen, task) = pod_workers::start(machine, settings);
         Self { handle, seen, task, pods: BTreeMap::new(), events: vec![] }
     }
 

@@ -17,7 +17,10 @@ use bollard::{
     },
 };
 use futures_util::StreamExt;
-use mainstay::agent::{docker, image, network::Network};
+use mainstay::agent::{
+    network::Network,
+    runtime::{docker, pause_image},
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The image with the program `tests/pods/testpod.rs`.
@@ -140,12 +143,14 @@ pub(crate) async fn load_image() {
 pub(crate) async fn load_as(names: &[&str], entrypoint: &[&str]) {
     let docker = engine().negotiate_version().await.unwrap();
     let program = testpod();
-    let file = image::File { path: "testpod", mode: 0o755, bytes: &program };
+    let file = pause_image::File { path: "testpod", mode: 0o755, bytes: &program };
     let dirs = ["proc", "sys", "dev", "etc", "tmp"].map(|d| format!("{d}/.keep"));
     let mut files = vec![file];
-    files.extend(dirs.iter().map(|path| image::File { path, mode: 0o644, bytes: b"" }));
+    files.extend(dirs.iter().map(|path| pause_image::File { path, mode: 0o644, bytes: b"" }));
     for name in names {
-        docker::load(&docker, image::archive(name, &files, entrypoint).unwrap()).await.unwrap();
+        docker::load(&docker, pause_image::archive(name, &files, entrypoint).unwrap())
+            .await
+            .unwrap();
     }
 }
 

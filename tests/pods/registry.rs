@@ -8,7 +8,7 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use mainstay::{
-    agent::upkeep::{Rules, Upkeep},
+    agent::eviction_manager::{Rules, Upkeep},
     agent_core::node_status::image_gc::ImageRules,
 };
 use serde_json::{Value, json};

@@ -2,10 +2,9 @@
 
 use bollard::Docker;
 use mainstay::{
-    agent::{
-        docker,
-        image::{File, archive},
-        runtime::LogOptions,
+    agent::runtime::{
+        LogOptions, docker,
+        pause_image::{File, archive},
     },
     model::session::ObservedPod,
 };

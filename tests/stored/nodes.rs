@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
 use flate2::read::GzDecoder;
-use mainstay::{agent::image, pki::KeyFiles};
+use mainstay::{agent::runtime::pause_image, pki::KeyFiles};
 use serde_json::Value;
 
 use super::{
@@ -59,9 +59,9 @@ impl Machine {
     fn run_containers(&self) -> BTreeMap<String, String> {
         let w = &self.world;
         let sandbox = w.path("sandbox.tar");
-        fs::write(&sandbox, image::sandbox().unwrap()).unwrap();
+        fs::write(&sandbox, pause_image::sandbox().unwrap()).unwrap();
         run(w.harness(&["docker", "1", "load", "-q", "-i", sandbox.to_str().unwrap()]));
-        run(w.harness(&["docker", "1", "tag", image::SANDBOX, image::OLD_SANDBOX]));
+        run(w.harness(&["docker", "1", "tag", pause_image::SANDBOX, pause_image::OLD_SANDBOX]));
         let mut moved = BTreeMap::from([(self.folder.clone(), self.here())]);
         // The first release had its pods in a network of Docker.
         if w.path("then/network.json").exists() {

@@ -7,7 +7,7 @@ use std::{
     sync::mpsc::{Receiver, channel},
 };
 
-use mainstay::agent::image;
+use mainstay::agent::runtime::pause_image;
 use serde_json::{Value, json};
 
 use super::world::{DEADLINE, World, run};
@@ -89,10 +89,10 @@ pub(crate) fn load_image(w: &World, node: u8) {
     }
     let dirs = ["proc", "sys", "dev", "etc", "tmp"].map(|dir| (format!("{dir}/.keep"), Vec::new()));
     files.extend(dirs);
-    let files: Vec<image::File<'_>> =
-        files.iter().map(|(path, bytes)| image::File { path, mode: 0o755, bytes }).collect();
+    let files: Vec<pause_image::File<'_>> =
+        files.iter().map(|(path, bytes)| pause_image::File { path, mode: 0o755, bytes }).collect();
     let tar = w.path("shell.tar");
-    std::fs::write(&tar, image::archive(IMAGE, &files, &[]).unwrap()).unwrap();
+    std::fs::write(&tar, pause_image::archive(IMAGE, &files, &[]).unwrap()).unwrap();
     run(w.harness(&["docker", &node.to_string(), "load", "-q", "-i", tar.to_str().unwrap()]));
 }
 

@@ -31,7 +31,7 @@ use serde::Deserialize;
 use tokio::{net::TcpStream, sync::watch, time::timeout};
 
 use self::files::FenceFiles;
-use super::{Options, clock, docker::Machine, driver::PodsHandle};
+use super::{Options, clock, pod_workers::PodsHandle, runtime::docker::DockerRuntime};
 
 /// The path at which an agent answers as a witness.
 const PATH: &str = "/witness";
@@ -53,7 +53,7 @@ const LEASE_VARIABLE: &str = "MAINSTAY_LEASE_SECONDS";
 #[derive(Clone)]
 pub(super) struct Fencing {
     shared: Arc<Mutex<StoredFence>>,
-    pods: PodsHandle<Machine>,
+    pods: PodsHandle<DockerRuntime>,
 }
 
 struct StoredFence {
@@ -83,7 +83,7 @@ enum WitnessError {
 
 impl Fencing {
     /// Continues with the lease and the roster of the agent before.
-    pub(super) async fn open(options: &Options, pods: PodsHandle<Machine>) -> Self {
+    pub(super) async fn open(options: &Options, pods: PodsHandle<DockerRuntime>) -> Self {
         let (mut files, clocks) = (FenceFiles::new(&options.dir, &options.memory), clock::both());
         let seconds = std::env::var(LEASE_VARIABLE).ok().and_then(|text| text.parse().ok());
         let length = seconds.map_or(LEASE, Duration::from_secs);

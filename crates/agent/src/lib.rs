@@ -8,54 +8,23 @@
     reason = "shell: runs containers and tools, reads the clock and the host, writes volumes"
 )]
 
-mod archive;
-pub mod balancer;
-pub mod cache;
-mod cgroup;
-pub mod claim_folders;
 mod clock;
 pub mod command;
-pub mod conntrack;
-mod descriptor;
-pub mod disk;
-pub mod dns;
-pub mod docker;
-pub mod driver;
-pub mod encryption;
+pub mod eviction_manager;
 pub mod facts;
 mod failpoint;
 mod fencing;
-mod grpc;
-pub mod image;
-mod inventory;
-pub mod iptables;
 pub mod network;
-pub mod nftables;
-pub mod paths;
 mod pod_certificate;
-pub mod prober;
-pub mod proxy;
-pub mod rates;
-pub mod reach;
-mod readers;
-pub mod routes;
+pub mod pod_workers;
+pub mod preflight;
+pub mod probes;
 pub mod runtime;
-mod saver;
-mod serve;
-pub mod servers;
+pub mod serve;
 pub mod session;
-mod size_limit;
 mod static_pods;
-mod steering;
-pub mod streams;
-mod sub_path;
-pub mod summary;
-pub mod survey;
-pub mod traffic;
-pub mod tunnel;
-pub mod upkeep;
-pub mod usage;
-mod volume_limits;
+pub mod stats;
+pub mod storage;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -108,22 +77,20 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    cache::Cache,
-    claim_folders::{ClaimFolders, VOLUMES},
     command::Netns,
-    disk::Disk,
-    docker::Machine,
-    driver::{Observation, PodsHandle},
+    eviction_manager::Upkeep,
     fencing::Fencing,
-    inventory::Inventory,
-    network::Network,
-    proxy::Proxy,
-    reach::Reach,
-    readers::Readers,
-    servers::Servers,
-    session::News,
-    upkeep::Upkeep,
-    usage::{Loads, Running, Vitals},
+    network::{Network, proxy::Proxy, reach::Reach},
+    pod_workers::{Observation, PodsHandle},
+    runtime::docker::DockerRuntime,
+    serve::authorization::Readers,
+    session::{News, cache::Cache, servers::Servers},
+    stats::usage::{Loads, Running, Vitals},
+    storage::{
+        claim_directories::{ClaimDirectories, VOLUMES},
+        disk::Disk,
+        inventory::Inventory,
+    },
 };
 
 /// The time between two attempts to reach Docker when the agent starts.
@@ -183,7 +150,7 @@ pub struct Options {
     /// The folder with the files of the pods that the node runs by itself.
     pub static_pods: Option<PathBuf>,
     /// The rules for evictions and for the removal of images.
-    pub upkeep: upkeep::Rules,
+    pub upkeep: eviction_manager::Rules,
     /// The addresses for requests to Ingresses; `None` switches the proxy for Ingresses off.
     pub ingress: Option<ingress::Addresses>,
     /// How that proxy treats its clients.
@@ -207,8 +174,8 @@ impl Options {
     }
 
     /// The folders with the data of claims.
-    pub fn claims(&self) -> ClaimFolders {
-        ClaimFolders::new(self.dir.join(VOLUMES))
+    pub fn claims(&self) -> ClaimDirectories {
+        ClaimDirectories::new(self.dir.join(VOLUMES))
     }
 
     /// The number of folders with data of claims, those in the trash included.
@@ -271,7 +238,7 @@ pub struct Health {
 pub struct Agent {
     stop: CancellationToken,
     tasks: supervisor::CriticalTasks,
-    pods: PodsHandle<Machine>,
+    pods: PodsHandle<DockerRuntime>,
     /// Whether the machine shuts down.
     leaving: watch::Sender<bool>,
     vitals: Vitals,
@@ -329,11 +296,11 @@ impl Agent {
         let engine = docker.version().await.ok().and_then(|v| v.version).unwrap_or_default();
         let facts = facts::find(options.node.clone(), options.address, &engine, &options.dir, port);
         let settings = Settings { node: facts.node.clone(), dns: PodDns::default(), range: None };
-        let (pods, observations, pods_task) = driver::start(machine, settings);
+        let (pods, observations, pods_task) = pod_workers::start(machine, settings);
         let (tell, health) = watch::channel(Health::default());
         let mut tasks = supervisor::CriticalTasks::default();
         let loads = Arc::<Loads>::default();
-        let names = Arc::<dns::Context>::default();
+        let names = Arc::<network::dns::Context>::default();
         let start = |at| Ingress::start(at, options.ingress_options.clone(), stop.clone());
         let ingress = options.ingress.map(start).transpose()?;
         let port_states = ingress.as_ref().map(Ingress::report);
@@ -349,7 +316,7 @@ impl Agent {
             loads: loads.clone(),
             names: names.clone(),
             last: Arc::default(),
-            traffic: traffic::Counter::new(docker.clone()),
+            traffic: stats::traffic::Counter::new(docker.clone()),
             machine: Arc::new(facts.clone()),
             requests: ingress.as_ref().map(Ingress::counts),
             supplies: upkeep.supplies(),
@@ -366,7 +333,7 @@ impl Agent {
             &vitals,
             readers,
             pages(&vitals),
-            archive::router(options.claims(), pods.clone(), volumes_changed.clone()),
+            storage::archive::router(options.claims(), pods.clone(), volumes_changed.clone()),
         );
         let router = router.merge(fencing.router());
         tasks.spawn(serve::run(listener, serve_tls, router, stop.clone()));
@@ -376,7 +343,7 @@ impl Agent {
         let cache = Cache::new(&options.dir, &options.memory);
         let main = Main {
             roots: roots_tell,
-            saver: saver::Saver::new(cache.clone()),
+            saver: session::saver::Saver::new(cache.clone()),
             cache,
             known: DesiredState::default(),
             known_tell,
@@ -530,11 +497,11 @@ impl Tls {
 async fn wait_for_docker(
     options: &Options,
     stop: &CancellationToken,
-) -> Result<Machine, StartError> {
+) -> Result<DockerRuntime, StartError> {
     let socket = options.docker.display().to_string();
     let mut warned = false;
     loop {
-        match Machine::connect(&socket, options.disk()).await {
+        match DockerRuntime::connect(&socket, options.disk()).await {
             Ok(machine) => return Ok(machine),
             Err(error) if !warned => {
                 warned = true;
@@ -561,15 +528,15 @@ struct Main {
     docker: Docker,
     loads: Arc<Loads>,
     /// The search paths of the pods, for the name server.
-    names: Arc<dns::Context>,
+    names: Arc<network::dns::Context>,
     pod_dns: PodDns,
     cache: Cache,
-    saver: saver::Saver,
+    saver: session::saver::Saver,
     known: DesiredState,
     /// The desired state for the polls of witnesses.
     known_tell: watch::Sender<DesiredState>,
     fencing: Fencing,
-    pods: PodsHandle<Machine>,
+    pods: PodsHandle<DockerRuntime>,
     /// The proxy for Services; runs once the node's pod range is known.
     proxy: Option<Proxy>,
     /// The proxy for Ingresses; `None` when it is switched off.
@@ -590,7 +557,7 @@ struct Main {
     /// reported as gone.
     mirrors: BTreeMap<String, bool>,
     /// The pressure conditions of the node that hold, such as a lack of memory.
-    conditions: watch::Receiver<upkeep::Conditions>,
+    conditions: watch::Receiver<eviction_manager::Conditions>,
     /// Whether the machine shuts down.
     leaving: watch::Receiver<bool>,
     /// Whether each pressure condition holds and since when, as last reported.
@@ -856,7 +823,7 @@ impl Main {
     /// Sends the proxy the cluster's network objects and the ports of this node's pods.
     fn desire_network(&self) {
         let Some(proxy) = &self.proxy else { return };
-        proxy.desire(proxy::ProxyInput {
+        proxy.desire(network::proxy::ProxyInput {
             generation: self.known.generation,
             objects: self.known.objects.clone(),
             host_ports: self.pod_rules.0.clone(),
@@ -965,7 +932,7 @@ impl Main {
         if self.pods.settings(settings).await.is_err() {
             tracing::error!(event = "the driver of pods has ended");
         }
-        self.proxy = Some(Proxy::start(proxy::Config {
+        self.proxy = Some(Proxy::start(network::proxy::Config {
             facts: rules::Facts {
                 mode: self.options.proxy,
                 node: self.options.node.clone(),
@@ -986,7 +953,7 @@ impl Main {
             resolv_conf: RESOLV_CONF.into(),
             resolvers: self.options.resolvers.clone(),
             tunnel: self.options.tunnel,
-            encryption: encryption::Settings {
+            encryption: network::encryption::Settings {
                 is_required: self.options.encryption,
                 keys: self.options.dir.join("encryption.json"),
                 clock: clock::now,
@@ -1291,10 +1258,10 @@ async fn differs(
 /// Waits until the proxy reports another generation, number of repairs, reach or keyring; for ever
 /// without a proxy.
 async fn changed(
-    report: &mut Option<watch::Receiver<proxy::Report>>,
+    report: &mut Option<watch::Receiver<network::proxy::Report>>,
     (programmed, repairs, reach, keyring): (Option<Revision>, u64, &Reach, Option<Keyring>),
 ) {
-    let is_told = |report: &proxy::Report| {
+    let is_told = |report: &network::proxy::Report| {
         (report.programmed, report.repairs, report.keyring) == (programmed, repairs, keyring)
             && report.reach == *reach
     };
@@ -1324,7 +1291,7 @@ pub enum ClaimData {
 pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
     let mut problems = Vec::new();
     let socket = options.docker.display().to_string();
-    match Machine::connect(&socket, options.disk()).await {
+    match DockerRuntime::connect(&socket, options.disk()).await {
         Ok(machine) => {
             problems.extend(machine.remove_everything().await);
             let (docker, bridge) = (machine.docker(), &options.bridge);
@@ -1334,7 +1301,7 @@ pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
         }
         Err(error) => problems.push(format!("Docker at {socket}: {error}")),
     }
-    if let Err(found) = proxy::remove_all(&Netns::own()).await {
+    if let Err(found) = network::proxy::remove_all(&Netns::own()).await {
         problems.extend(found);
     }
     if let Err(error) = options.disk().remove_all() {
@@ -1364,7 +1331,7 @@ fn remove_all_but(folder: &Path, kept: &str) -> Vec<String> {
 }
 
 fn remove_folder(folder: &Path) -> Option<String> {
-    match descriptor::remove_tree(folder) {
+    match storage::descriptor::remove_tree(folder) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
             Some(format!("{}: {e}", folder.display()))
         }

@@ -35,7 +35,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::servers::Servers;
+use super::session::servers::Servers;
 
 /// How long one attempt waits for the signer; then the pod's events say what the pod waits for.
 const WAIT: Duration = Duration::from_secs(20);

@@ -1,8 +1,8 @@
 //! Which packets between nodes are encrypted, with which keys, and when a node changes its keys.
 //!
 //! In: the keyrings that the nodes show in their Node objects, and the time. Out: the protection of
-//! the packets to each other node, and the key to replace. Called by `agent::proxy` and
-//! `agent::encryption`.
+//! the packets to each other node, and the key to replace. Called by `agent::network::proxy` and
+//! `agent::network::encryption`.
 //!
 //! Each node has two WireGuard devices with a key each, the slots. All nodes use the same slot for
 //! a day, and then the other. A node replaces the key of the slot that rests, half a day before

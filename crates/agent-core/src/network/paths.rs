@@ -6,8 +6,8 @@
 //! that does not know the newest key is still reached by the other slot.
 //!
 //! In: the other nodes, the time and the answers to probes. Out: the probes to send, and the path
-//! to use. Called by `agent::paths`, which sends the probes. A probe is answered by the path on
-//! which it came, so each node tests both directions of a path.
+//! to use. Called by `agent::network::paths`, which sends the probes. A probe is answered by the
+//! path on which it came, so each node tests both directions of a path.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,8 +1,8 @@
 //! Routes to the pods of other nodes.
 //!
 //! In: the cluster's Nodes, the path to each of them and the node's present routes. Out: the wanted
-//! routes and the changes that lead to them. Called by `agent::proxy`; `agent::routes` makes the
-//! changes.
+//! routes and the changes that lead to them. Called by `agent::network::proxy`;
+//! `agent::network::routes` makes the changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! Judges whether a machine can be a node.
 //!
-//! In: what `agent::survey` found on the machine. Out: findings, each with the line that mends it.
-//! Called when an agent starts, and by `mainstay agent join --check`.
+//! In: what `agent::preflight` found on the machine. Out: findings, each with the line that mends
+//! it. Called when an agent starts, and by `mainstay agent join --check`.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,10 +1,10 @@
 //! The half of the pods' driver that decides: events come in, effects go out.
 //!
 //! [`Pods::apply`] takes an event, changes the state and returns the effects. It never waits, so
-//! that a test or a simulation can use it with a simulated machine. `agent::driver` is the loop
-//! that calls it. Each pod takes one step at a time, and many pods take steps at the same time. No
-//! pod is changed before the machine was listed, and no pod without an object before the complete
-//! list of desired pods has arrived.
+//! that a test or a simulation can use it with a simulated machine. `agent::pod_workers` is the
+//! loop that calls it. Each pod takes one step at a time, and many pods take steps at the same
+//! time. No pod is changed before the machine was listed, and no pod without an object before the
+//! complete list of desired pods has arrived.
 
 mod admit;
 mod advance;

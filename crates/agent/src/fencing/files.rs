@@ -11,7 +11,7 @@ use model::{Clocks, Revision, Timestamp, fencing::Roster};
 use pki::write_private;
 use serde::{Deserialize, Serialize};
 
-use crate::cache::read;
+use crate::session::cache::read;
 
 /// The file in which the kernel names the current boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

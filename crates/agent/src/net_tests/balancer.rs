@@ -11,7 +11,7 @@ use model::Object;
 use serde_json::{Value, json};
 
 use super::{
-    super::balancer::{HealthPorts, HeldAddresses, remove_all, sync},
+    super::network::balancer::{HealthPorts, HeldAddresses, remove_all, sync},
     MODES,
     lab::{Lab, NODE, P1, at, may_run, object, slice},
     opened, opened_in, program, program_in,

@@ -6,9 +6,8 @@ use model::Cidr;
 
 use super::{
     super::network::{
-        Network,
-        cable::{Cable, connect, disconnect},
-        ensure_host,
+        Network, ensure_host,
+        veth::{Cable, connect, disconnect},
     },
     lab::{Lab, inside, may_run, network, serve},
     paths::send_much,

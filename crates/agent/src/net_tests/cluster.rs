@@ -11,11 +11,11 @@ use super::{
     super::{
         command::Netns,
         network::{
-            Network,
-            cable::{Cable, connect},
-            engine, ensure, remove,
+            Network, engine, ensure,
+            proxy::{Config, Proxy, ProxyInput},
+            remove,
+            veth::{Cable, connect},
         },
-        proxy::{Config, Proxy, ProxyInput},
     },
     WEB_IP, config_in,
     lab::{PATIENCE, Sandbox, calls, facts, may_run, node, serve},

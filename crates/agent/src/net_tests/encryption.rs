@@ -17,7 +17,7 @@ use nix::sys::socket::{
 use tokio::time::timeout;
 
 use super::{
-    super::{
+    super::network::{
         encryption::Settings,
         proxy::{Config, Proxy, ProxyInput, Report},
         reach::Reach,

@@ -15,7 +15,7 @@ use model::{Cidr, NodeName, Object};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{command::Netns, image, network::Network};
+use crate::{command::Netns, network::Network, runtime::pause_image};
 
 /// Longest time of one connection on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -194,13 +194,13 @@ impl Sandbox {
     pub(super) fn start(netns: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (bytes, program) = (dir.path().join("bytes"), dir.path().join("pause"));
-        std::fs::write(&bytes, image::program()).unwrap();
+        std::fs::write(&bytes, pause_image::program()).unwrap();
         // The kernel runs no file that a process may write, and a child of another test may have
         // inherited the file that this process wrote.
         let copied = Command::new("install").arg(&bytes).arg(&program).status().unwrap();
         assert!(copied.success());
         let mut command = Command::new("nsenter");
-        command.arg(format!("--net={netns}")).arg(&program).arg(image::OWN_NETWORK);
+        command.arg(format!("--net={netns}")).arg(&program).arg(pause_image::OWN_NETWORK);
         let sandbox = Self(command.spawn().unwrap());
         // The file may be deleted once the process runs it.
         let exe = format!("/proc/{}/exe", sandbox.process());

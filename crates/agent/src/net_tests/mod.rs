@@ -43,15 +43,16 @@ use self::lab::{
 };
 use super::{
     command::Netns,
-    conntrack::Conntrack,
-    dns::Dns,
-    iptables::{Error, Iptables},
-    network::{self, Network},
-    proxy::{
-        self, Config, Proxy, ProxyInput,
-        rules::{self, Rules},
+    network,
+    network::{
+        Network,
+        conntrack::Conntrack,
+        dns::Dns,
+        iptables::{Error, Iptables},
+        proxy,
+        proxy::{Config, Proxy, ProxyInput, rules, rules::Rules},
+        routes,
     },
-    routes,
 };
 
 const WEB_IP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 20);
@@ -618,7 +619,7 @@ fn config_in(netns: Netns, facts: Facts, network: Network, folder: &Path) -> Con
         resolv_conf: "/dev/null".into(),
         resolvers: Resolvers::default(),
         tunnel: Tunnel::Auto,
-        encryption: super::encryption::Settings {
+        encryption: super::network::encryption::Settings {
             is_required: false,
             keys,
             clock: || Timestamp(0),

@@ -15,7 +15,7 @@ use proptest::{
 use serde_json::json;
 
 use super::{
-    super::{command::run, nftables::Nftables},
+    super::{command::run, network::nftables::Nftables},
     lab::{Lab, may_run, object, slice},
     program_in,
 };

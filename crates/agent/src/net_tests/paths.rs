@@ -17,10 +17,13 @@ use tokio::time::timeout;
 use super::{
     super::{
         command::Netns,
-        conntrack::TableSize,
-        network::Network,
-        proxy::{self, Config, Proxy, ProxyInput},
-        reach::Reach,
+        network::{
+            Network,
+            conntrack::TableSize,
+            proxy,
+            proxy::{Config, Proxy, ProxyInput},
+            reach::Reach,
+        },
     },
     config_in,
     lab::{PATIENCE, calls, facts, inside, ip, may_run, object, serve, service, slice},

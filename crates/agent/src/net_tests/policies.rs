@@ -15,8 +15,9 @@ use serde_json::{Value, json};
 use testutil::Cluster;
 
 use super::{
-    super::{command::Netns, iptables::Iptables, network},
-    lab::{self, at, facts_in, inside, ip, ipv6, may_run},
+    super::{command::Netns, network, network::iptables::Iptables},
+    lab,
+    lab::{at, facts_in, inside, ip, ipv6, may_run},
 };
 
 /// Every pod listens at these ports; `81` has the name `admin`.

@@ -2,8 +2,9 @@
 //!
 //! In: the cluster's Services and EndpointSlices. Out: a [`Zone`] that answers questions. For other
 //! names, `cache`, `resolvers` and `search` decide whose answer counts and for how long.
-//! `agent::dns` serves all of it. Never here: opening a socket. The names follow the Kubernetes DNS
-//! specification (github.com/kubernetes/dns, docs/specification.md), as CoreDNS implements it.
+//! `agent::network::dns` serves all of it. Never here: opening a socket. The names follow the
+//! Kubernetes DNS specification (github.com/kubernetes/dns, docs/specification.md), as CoreDNS
+//! implements it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

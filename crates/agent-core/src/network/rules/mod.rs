@@ -4,8 +4,8 @@
 //! ports of its pods on its own addresses. Out: a [`Program`], with the wanted chains and the UDP
 //! flows that they serve. [`Renderer`] makes programs one after the other, [`build`] a single one.
 //! [`diff`] writes the text that changes one set of chains into another, and [`stale()`] lists the
-//! connection-tracking entries to drop after that. Called by `agent::proxy`. Never here: running a
-//! process.
+//! connection-tracking entries to drop after that. Called by `agent::network::proxy`. Never here:
+//! running a process.
 //!
 //! Both modes write the same values: [`service`] says what a port of a Service means, and `Facts`
 //! which ports pods have on the node. In the mode `nftables`, the table of [`nftables`] has all

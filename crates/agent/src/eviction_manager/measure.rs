@@ -1,0 +1,181 @@
+//! Measures the free memory, disk space and process ids of the machine, and their use by pods.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use agent_core::node_status::{
+    eviction::PodUse,
+    pressure::{Signal, Supply},
+};
+use k8s_openapi::api::core::v1::Pod;
+use nix::sys::statvfs::statvfs;
+
+use crate::{runtime::docker::DockerRuntime, stats::usage::Usage};
+
+/// The unit in which `stat` counts blocks, independent of the file system's block size.
+const BLOCK_BYTES: u64 = 512;
+
+/// Measures the machine.
+pub(super) struct Gauge {
+    dir: PathBuf,
+    machine: DockerRuntime,
+    /// The engine's folder; `None` until the engine has named it.
+    images: Option<PathBuf>,
+}
+
+impl Gauge {
+    pub(super) fn new(dir: PathBuf, machine: DockerRuntime) -> Self {
+        Self { dir, machine, images: None }
+    }
+
+    /// The free amounts that the machine reports.
+    pub(super) async fn supplies(&mut self) -> BTreeMap<Signal, Supply> {
+        if self.images.is_none() {
+            self.images = self.machine.root().await;
+        }
+        let mut all = BTreeMap::new();
+        let disks = [
+            (Some(&self.dir), Signal::PodDisk, Signal::PodFiles),
+            (self.images.as_ref(), Signal::ImageDisk, Signal::ImageFiles),
+        ];
+        for (path, of_bytes, of_files) in disks {
+            if let Some((bytes, files)) = path.and_then(|path| disk(path)) {
+                all.insert(of_bytes, bytes);
+                // Some file systems have no limit for files, and report 0.
+                all.extend((files.capacity > 0).then_some((of_files, files)));
+            }
+        }
+        let text = |path| fs::read_to_string(path).unwrap_or_default();
+        all.extend(memory_left(&text("/proc/meminfo")).map(|left| (Signal::Memory, left)));
+        let processes = processes_left(&text("/proc/loadavg"), &text("/proc/sys/kernel/pid_max"));
+        all.extend(processes.map(|left| (Signal::Processes, left)));
+        all
+    }
+
+    /// A folder on the disk that a signal is about; `None` for memory and process ids.
+    pub(super) fn disk_of(&self, signal: Signal) -> Option<&Path> {
+        match signal {
+            Signal::PodDisk | Signal::PodFiles => Some(&self.dir),
+            Signal::ImageDisk | Signal::ImageFiles => self.images.as_deref(),
+            Signal::Memory | Signal::Processes => None,
+        }
+    }
+
+    /// The disk space that a pod uses.
+    pub(super) async fn storage(&self, pod: &Pod) -> PodUse {
+        let uid = pod.metadata.uid.clone().unwrap_or_default();
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let on_disk = volumes.filter(|volume| {
+            let dir = volume.empty_dir.as_ref();
+            dir.is_some_and(|dir| dir.medium.as_deref() != Some("Memory"))
+        });
+        let names: Vec<String> = on_disk.map(|volume| volume.name.clone()).collect();
+        let volumes = self.machine.volume_sizes(uid, names).await;
+        let statuses = pod.status.iter().flat_map(|s| s.container_statuses.iter().flatten());
+        let mut written = BTreeMap::new();
+        for status in statuses {
+            let id = status.container_id.as_deref().and_then(|id| id.rsplit('/').next());
+            if let Some(id) = id
+                && let Some(bytes) = self.machine.written_bytes(id).await
+            {
+                written.insert(status.name.clone(), bytes);
+            }
+        }
+        PodUse { written, volumes, ..PodUse::default() }
+    }
+}
+
+/// The memory that the containers of a pod use.
+pub(super) fn memory(pod: &Pod, usage: &[Usage]) -> PodUse {
+    let own = usage.iter().filter(|usage| Some(&usage.of.uid) == pod.metadata.uid.as_ref());
+    let memory = own.map(|usage| (usage.of.container.clone(), usage.working_set_bytes)).collect();
+    PodUse { memory, ..PodUse::default() }
+}
+
+/// Bytes and files of the file system that has `path`. The part that is reserved for root does not
+/// count, as in `df`, because pods do not get it.
+fn disk(path: &Path) -> Option<(Supply, Supply)> {
+    let found = statvfs(path).ok()?;
+    let supply = |unit: u64, all: u64, free: u64, available: u64| {
+        let capacity = all.saturating_sub(free).saturating_add(available);
+        Supply {
+            available: available.saturating_mul(unit),
+            capacity: capacity.saturating_mul(unit),
+        }
+    };
+    let size = found.fragment_size();
+    Some((
+        supply(size, found.blocks(), found.blocks_free(), found.blocks_available()),
+        supply(1, found.files(), found.files_free(), found.files_available()),
+    ))
+}
+
+fn memory_left(meminfo: &str) -> Option<Supply> {
+    let kib = |name: &str| {
+        let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
+        line.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    let capacity = kib("MemTotal:")? * 1024;
+    Some(Supply { available: kib("MemAvailable:")? * 1024, capacity })
+}
+
+/// The fourth word of `/proc/loadavg` is `running/all`.
+fn processes_left(loadavg: &str, most: &str) -> Option<Supply> {
+    let all = loadavg.split_whitespace().nth(3)?.split('/').nth(1)?.parse::<u64>().ok()?;
+    let capacity = most.trim().parse::<u64>().ok()?;
+    Some(Supply { available: capacity.saturating_sub(all), capacity })
+}
+
+/// The bytes that a folder takes on its disk, as `du` counts them. Files that are deleted in the
+/// meantime do not count.
+pub(crate) fn folder_bytes(folder: &Path) -> io::Result<u64> {
+    let (mut bytes, mut waiting) = (0, vec![folder.to_owned()]);
+    let mut linked = std::collections::BTreeSet::new();
+    while let Some(path) = waiting.pop() {
+        let found = match fs::symlink_metadata(&path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+            found => found?,
+        };
+        if found.nlink() < 2 || found.is_dir() || linked.insert((found.dev(), found.ino())) {
+            bytes += found.blocks() * BLOCK_BYTES;
+        }
+        if found.is_dir() {
+            match fs::read_dir(&path) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+                entries => waiting.extend(entries?.flatten().map(|entry| entry.path())),
+            }
+        }
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernels_counts_are_read() {
+        let meminfo = "MemTotal:  2048 kB\nMemFree: 10 kB\nMemAvailable:   1024 kB\n";
+        let left = Supply { available: 1 << 20, capacity: 2 << 20 };
+        assert_eq!(memory_left(meminfo), Some(left));
+        let left = Supply { available: 32_768 - 450, capacity: 32_768 };
+        assert_eq!(processes_left("1.0 0.5 0.2 3/450 7777\n", "32768\n"), Some(left));
+        assert_eq!((memory_left(""), processes_left("", "")), (None, None));
+    }
+
+    #[test]
+    fn a_file_with_two_names_counts_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let (empty, file) = (folder_bytes(dir.path()).unwrap(), dir.path().join("a"));
+        fs::write(&file, vec![1; 100_000]).unwrap();
+        fs::hard_link(&file, dir.path().join("b")).unwrap();
+        std::os::unix::fs::symlink("/", dir.path().join("root")).unwrap();
+        let more = folder_bytes(dir.path()).unwrap() - empty;
+        assert!((100_000..120_000).contains(&more), "{more}");
+        assert_eq!(folder_bytes(&dir.path().join("gone")).unwrap(), 0);
+    }
+}

@@ -1,0 +1,4 @@
+//! HTTP, TCP and gRPC probes.
+
+pub(crate) mod grpc;
+pub mod http;

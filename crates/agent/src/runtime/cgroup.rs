@@ -1,0 +1,197 @@
+//! The cgroup of a pod that has limits for all its containers together (`spec.resources`).
+//!
+//! Docker creates the containers' own cgroups in it. Who manages cgroups, the engine itself or
+//! systemd, is the engine's setting, and decides how the pod's group is named and limited.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use agent_core::pod::resources::{CPU_PERIOD_US, Limits};
+
+use crate::command::{CommandError, Netns, run};
+
+/// Where the kernel shows cgroups.
+const ROOT: &str = "/sys/fs/cgroup";
+
+/// The group above those of the pods.
+const PARENT: &str = "mainstay";
+
+/// Where systemd keeps the limits of slices until the machine restarts.
+const SLICES: &str = "/run/systemd/system.control";
+
+/// Longest time for one call of `systemctl`.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// Who manages the cgroups of an engine's containers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Manager {
+    /// The engine makes folders in the kernel's file system (`cgroupfs`).
+    #[default]
+    Engine,
+    /// The engine asks systemd for a scope in a slice.
+    Systemd,
+}
+
+/// The reason why a pod has no cgroup with its limits.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// The kernel refused a group or a limit.
+    #[error("cannot limit the pod as a whole: {path}: {cause}")]
+    Kernel {
+        /// The file.
+        path: String,
+        /// The kernel's error.
+        cause: io::Error,
+    },
+    /// systemd refused a limit.
+    #[error("cannot limit the pod as a whole: {0}")]
+    Systemd(#[from] CommandError),
+}
+
+impl Manager {
+    /// Reads the engine's setting.
+    pub(crate) fn of(driver: Option<&str>) -> Self {
+        if driver == Some("systemd") { Self::Systemd } else { Self::Engine }
+    }
+
+    /// The name of a pod's group, as Docker takes it.
+    pub(crate) fn group(self, uid: &str) -> String {
+        match self {
+            Self::Engine => format!("/{PARENT}/pod{uid}"),
+            // In the name of a slice, a hyphen stands before the name of an inner slice.
+            Self::Systemd => format!("{PARENT}-pod{}.slice", uid.replace('-', "_")),
+        }
+    }
+
+    /// Makes the group of a pod with these limits, or sets them anew.
+    pub(crate) async fn limit(self, uid: &str, limits: &Limits) -> Result<(), Error> {
+        let group = self.group(uid);
+        if self == Self::Engine {
+            return limit_folder(Path::new(ROOT), group.trim_start_matches('/'), limits);
+        }
+        let set = properties(limits);
+        let mut args = vec!["set-property", "--runtime", &group];
+        args.extend(set.iter().map(String::as_str));
+        run(&Netns::own(), "systemctl", &args, "", DEADLINE).await?;
+        Ok(())
+    }
+
+    /// Removes the group of a pod whose containers are gone, if it has one.
+    pub(crate) async fn remove(self, uid: &str) {
+        let group = self.group(uid);
+        if self == Self::Engine {
+            for root in hierarchies(Path::new(ROOT)) {
+                // Most pods have no group, and the next agent finds a busy one again.
+                drop(fs::remove_dir(root.join(group.trim_start_matches('/'))));
+            }
+        } else if Path::new(SLICES).join(format!("{group}.d")).exists() {
+            remove_slice(&group).await;
+        }
+    }
+}
+
+/// Removes the groups of all pods, whoever manages them.
+pub(crate) async fn remove_all() {
+    for root in hierarchies(Path::new(ROOT)) {
+        let above = root.join(PARENT);
+        for group in fs::read_dir(&above).into_iter().flatten().flatten() {
+            drop(fs::remove_dir(group.path()));
+        }
+        drop(fs::remove_dir(above));
+    }
+    for found in fs::read_dir(SLICES).into_iter().flatten().flatten() {
+        let name = found.file_name();
+        let slice = name.to_str().and_then(|name| name.strip_suffix(".d"));
+        if let Some(slice) = slice.filter(|slice| slice.starts_with("mainstay-pod")) {
+            remove_slice(slice).await;
+        }
+    }
+}
+
+/// Ends a slice and forgets its limits.
+async fn remove_slice(slice: &str) {
+    for verb in ["stop", "revert"] {
+        if let Err(error) = run(&Netns::own(), "systemctl", &[verb, slice], "", DEADLINE).await {
+            tracing::warn!(event = "slice of a pod not removed", slice, %error);
+        }
+    }
+}
+
+/// The limits as properties of a slice.
+fn properties(limits: &Limits) -> [String; 3] {
+    let most = |set: i64, text: String| if set > 0 { text } else { String::new() };
+    let percent = limits.cpu_quota_us * 100 / CPU_PERIOD_US;
+    let memory = limits.memory_bytes;
+    [
+        format!("CPUWeight={}", weight(limits.cpu_shares)),
+        format!("CPUQuota={}", most(percent, format!("{percent}%"))),
+        format!("MemoryMax={}", if memory > 0 { memory.to_string() } else { "infinity".into() }),
+    ]
+}
+
+/// The weight of cgroup v2 (1 to 10,000) for the shares of v1 (2 to 262,144), as runc converts
+/// them.
+fn weight(shares: i64) -> i64 {
+    1 + (shares.max(2) - 2) * 9_999 / 262_142
+}
+
+/// The folders that hold groups: one for each controller in version 1, one in all in version 2.
+fn hierarchies(root: &Path) -> Vec<PathBuf> {
+    if root.join("cgroup.controllers").exists() {
+        return vec![root.to_owned()];
+    }
+    let folders = fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
+    folders.filter(|path| path.is_dir()).collect()
+}
+
+fn limit_folder(root: &Path, group: &str, limits: &Limits) -> Result<(), Error> {
+    let write = |path: PathBuf, text: &str| {
+        let failed = |cause| Error::Kernel { path: path.display().to_string(), cause };
+        fs::write(&path, text).map_err(failed)
+    };
+    let make = |path: PathBuf| {
+        let failed = |cause| Error::Kernel { path: path.display().to_string(), cause };
+        fs::create_dir_all(&path).map_err(failed).map(|()| path)
+    };
+    let (quota, memory) = (limits.cpu_quota_us, limits.memory_bytes);
+    if root.join("cgroup.controllers").exists() {
+        let folder = make(root.join(group))?;
+        for above in [root, &root.join(PARENT)] {
+            write(above.join("cgroup.subtree_control"), "+cpu +memory")?;
+        }
+        let text = |set: i64| if set > 0 { set.to_string() } else { "max".to_owned() };
+        write(folder.join("cpu.weight"), &weight(limits.cpu_shares).to_string())?;
+        write(folder.join("cpu.max"), &format!("{} {CPU_PERIOD_US}", text(quota)))?;
+        return write(folder.join("memory.max"), &text(memory));
+    }
+    let text = |set: i64| if set > 0 { set.to_string() } else { "-1".to_owned() };
+    let folder = make(root.join("cpu").join(group))?;
+    write(folder.join("cpu.shares"), &limits.cpu_shares.max(2).to_string())?;
+    write(folder.join("cpu.cfs_period_us"), &CPU_PERIOD_US.to_string())?;
+    write(folder.join("cpu.cfs_quota_us"), &text(quota))?;
+    let folder = make(root.join("memory").join(group))?;
+    write(folder.join("memory.limit_in_bytes"), &text(memory))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn systemd_gets_the_limits_as_properties_of_a_slice() {
+        let limits = Limits {
+            cpu_shares: 1024,
+            cpu_quota_us: 150_000,
+            memory_bytes: 64 << 20,
+            oom_score_adj: 0,
+        };
+        assert_eq!(properties(&limits), ["CPUWeight=39", "CPUQuota=150%", "MemoryMax=67108864"]);
+        let none = Limits::default();
+        assert_eq!(properties(&none), ["CPUWeight=1", "CPUQuota=", "MemoryMax=infinity"]);
+        assert_eq!(Manager::of(Some("systemd")).group("a-b"), "mainstay-poda_b.slice");
+        assert_eq!(Manager::of(Some("cgroupfs")).group("a-b"), "/mainstay/poda-b");
+    }
+}

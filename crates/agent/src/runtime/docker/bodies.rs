@@ -1,0 +1,419 @@
+//! The requests to Docker for a sandbox and for a container.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use agent_core::{
+    Assignment, ContainerSpec,
+    pod::{
+        assignment::{Device, Mount, VolumeImage},
+        registry::{Login, TOKEN_USER, host_of},
+        resources,
+        resources::Limits,
+        sandbox::{NetworkMode, Users},
+        state::labels,
+    },
+    runtime::{Error, Make},
+    storage::volumes::{HostKind, Source},
+};
+use bollard::{
+    auth::DockerCredentials,
+    models::{
+        ContainerCreateBody, ContainerUpdateBody, DeviceMapping, DriverData, EndpointIpamConfig,
+        EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, Mount as BindMount,
+        MountBindOptions, MountBindOptionsPropagationEnum, MountImageOptions, MountType,
+        MountVolumeOptions, MountVolumeOptionsDriverConfig, NetworkingConfig,
+    },
+};
+
+use crate::{network::veth, runtime::pause_image, storage::disk::Disk};
+
+/// Logs of one container: five files of 10 MiB (the kubelet's own limits).
+const LOG_SIZE: (&str, &str) = ("10m", "5");
+
+pub(super) fn container_name(name: &str, want: &Assignment, attempt: u32) -> String {
+    let (pod, namespace) = (&want.key.name, &want.key.namespace);
+    format!("mainstay_{name}_{pod}_{namespace}_{}_{attempt}", want.uid)
+}
+
+/// The name of an image, and its tag or digest; without either, the tag is `latest`.
+pub(super) fn reference(image: &str) -> (String, String) {
+    if let Some((name, digest)) = image.split_once('@') {
+        return (name.to_owned(), digest.to_owned());
+    }
+    match image.rsplit_once(':') {
+        Some((name, tag)) if !tag.contains('/') => (name.to_owned(), tag.to_owned()),
+        _ => (image.to_owned(), "latest".to_owned()),
+    }
+}
+
+/// The capabilities with which the sandbox's program makes a network namespace, and then gives up
+/// all capabilities.
+const NAMESPACE_CAPABILITIES: [&str; 2] = ["SYS_ADMIN", "SETPCAP"];
+
+pub(super) fn sandbox_body(
+    want: &Assignment,
+    (ip, ip6): (Option<Ipv4Addr>, Option<Ipv6Addr>),
+    (mode, network): (NetworkMode, &str),
+    cgroup_parent: Option<String>,
+    oom_score_adj: i64,
+) -> ContainerCreateBody {
+    let spec = &want.sandbox;
+    let mut labels = want.labels();
+    labels.insert(labels::KIND.into(), "sandbox".into());
+    if let Some(ip) = ip {
+        labels.insert(labels::IP.into(), ip.to_string());
+    }
+    if let Some(ip) = ip6 {
+        labels.insert(labels::IP6.into(), ip.to_string());
+    }
+    let is_bridged = mode == NetworkMode::Bridge;
+    let words = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect());
+    let host = |yes: bool, otherwise: &str| Some(if yes { "host" } else { otherwise }.to_owned());
+    let mut sysctls = spec.sysctls.clone();
+    // The agent makes the settings of a network that it connects.
+    sysctls.retain(|name, _| !is_bridged || !veth::is_of_network(name));
+    ContainerCreateBody {
+        image: Some(pause_image::SANDBOX.to_owned()),
+        cmd: words(&[pause_image::OWN_NETWORK]).filter(|_| is_bridged),
+        hostname: Some(spec.hostname.clone()).filter(|h| !h.is_empty()),
+        labels: Some(labels.into_iter().collect()),
+        networking_config: (mode == NetworkMode::Engine).then(|| endpoint(network, ip)),
+        host_config: Some(HostConfig {
+            network_mode: host(mode != NetworkMode::Engine, network),
+            ipc_mode: host(spec.host_ipc, "shareable"),
+            pid_mode: Some("host".to_owned()).filter(|_| spec.host_pid),
+            oom_score_adj: Some(oom_score_adj),
+            cgroup_parent,
+            userns_mode: users_mode(spec.users),
+            cpu_shares: Some(2),
+            sysctls: Some(sysctls.into_iter().collect()),
+            readonly_rootfs: Some(true),
+            cap_drop: words(&["ALL"]),
+            cap_add: words(&NAMESPACE_CAPABILITIES).filter(|_| is_bridged),
+            security_opt: words(&["no-new-privileges"]),
+            log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
+            ..HostConfig::default()
+        }),
+        ..ContainerCreateBody::default()
+    }
+}
+
+/// A place with a fixed address in a network of the engine.
+fn endpoint(network: &str, ip: Option<Ipv4Addr>) -> NetworkingConfig {
+    let endpoint = EndpointSettings {
+        ipam_config: ip.map(|ip| EndpointIpamConfig {
+            ipv4_address: Some(ip.to_string()),
+            ..EndpointIpamConfig::default()
+        }),
+        ..EndpointSettings::default()
+    };
+    NetworkingConfig { endpoints_config: Some([(network.to_owned(), endpoint)].into()) }
+}
+
+/// The user namespace of a container; `None` for the engine's default.
+fn users_mode(users: Users) -> Option<String> {
+    (users == Users::Host).then(|| "host".to_owned())
+}
+
+/// All mounts of one container.
+pub(super) fn mounts(
+    disk: &Disk,
+    want: &Assignment,
+    make: &Make,
+) -> std::io::Result<Vec<BindMount>> {
+    let spec =
+        want.container(&make.name).ok_or_else(|| std::io::Error::other("no such container"))?;
+    let bind = |source: std::path::PathBuf, target: &str, read_only: bool, propagation: &str| {
+        let propagation = match propagation {
+            "rslave" => MountBindOptionsPropagationEnum::RSLAVE,
+            "rshared" => MountBindOptionsPropagationEnum::RSHARED,
+            _ => MountBindOptionsPropagationEnum::RPRIVATE,
+        };
+        BindMount {
+            source: Some(source.to_string_lossy().into_owned()),
+            target: Some(target.to_owned()),
+            typ: Some(MountType::BIND),
+            read_only: Some(read_only),
+            bind_options: Some(MountBindOptions {
+                propagation: Some(propagation),
+                ..MountBindOptions::default()
+            }),
+            ..BindMount::default()
+        }
+    };
+    let mut all = vec![];
+    for (index, mount) in spec.mounts.iter().enumerate() {
+        if let Some(shown) = spec.volume_images.iter().find(|v| v.volume == mount.volume) {
+            all.push(image_mount(shown, mount));
+            continue;
+        }
+        let volume = want.volumes.iter().find(|volume| volume.name == mount.volume);
+        let read_only = mount.read_only || volume.is_some_and(|volume| volume.read_only);
+        if let Some(Ok(Source::Nfs { server, path, options })) = volume.map(|v| &v.source) {
+            all.push(nfs_mount((server, path, options), mount, read_only));
+            continue;
+        }
+        let source = disk.container_source(want, &make.name, index, mount)?;
+        all.push(bind(source, &mount.path, read_only, mount.propagation));
+    }
+    let taken = |path: &str| spec.mounts.iter().any(|m| m.path == path);
+    if let Some(hosts) = want.sandbox.hosts.as_ref().filter(|_| !taken("/etc/hosts")) {
+        all.push(bind(disk.pod_file(&want.uid, "hosts", hosts)?, "/etc/hosts", false, ""));
+    }
+    if !taken("/etc/resolv.conf") {
+        let source = disk.pod_file(&want.uid, "resolv.conf", &want.sandbox.resolv_conf)?;
+        all.push(bind(source, "/etc/resolv.conf", false, ""));
+    }
+    if !taken(&spec.message_path) && spec.message_path.starts_with('/') {
+        let source = disk.message_file(&want.uid, &make.name, make.attempt)?;
+        all.push(bind(source, &spec.message_path, false, ""));
+    }
+    Ok(all)
+}
+
+/// The mount of an NFS folder. Docker's volume driver mounts the folder when the container starts,
+/// and unmounts it when the last container ends, so the agent itself never opens the folder.
+pub(super) fn nfs_mount(
+    (server, path, options): (&str, &str, &[String]),
+    mount: &Mount,
+    read_only: bool,
+) -> BindMount {
+    let mut all = vec![format!("addr={server}")];
+    all.extend(read_only.then(|| "ro".to_owned()));
+    all.extend(options.iter().cloned());
+    let (device, how) = (format!(":{path}"), all.join(","));
+    let options = [("type", "nfs"), ("device", device.as_str()), ("o", how.as_str())];
+    BindMount {
+        target: Some(mount.path.clone()),
+        typ: Some(MountType::VOLUME),
+        read_only: Some(read_only),
+        volume_options: Some(MountVolumeOptions {
+            no_copy: Some(true),
+            subpath: Some(mount.sub_path.clone()).filter(|path| !path.is_empty()),
+            driver_config: Some(local_driver(options)),
+            ..MountVolumeOptions::default()
+        }),
+        ..BindMount::default()
+    }
+}
+
+/// The first version of Docker's API that mounts a part of a volume (Docker 26).
+const SUB_PATH_API: (usize, usize) = (1, 45);
+
+/// Refuses a `subPath` that the engine would ignore: the container would get the whole export.
+pub(super) fn check_sub_paths(mounts: &[BindMount], api: (usize, usize)) -> Result<(), Error> {
+    let mut parts = mounts.iter().filter_map(|m| m.volume_options.as_ref()?.subpath.as_ref());
+    match parts.next().filter(|_| api < SUB_PATH_API) {
+        None => Ok(()),
+        Some(part) => Err(Error::Refused(format!(
+            "subPath {part:?} of an NFS volume needs Docker 26 or newer on the node: upgrade \
+             Docker, or add the directory to nfs.path"
+        ))),
+    }
+}
+
+fn local_driver(options: [(&str, &str); 3]) -> MountVolumeOptionsDriverConfig {
+    MountVolumeOptionsDriverConfig {
+        name: Some("local".to_owned()),
+        options: Some(options.map(|(name, value)| (name.to_owned(), value.to_owned())).into()),
+    }
+}
+
+/// The mount of an image, or of a part of it.
+fn image_mount(shown: &VolumeImage, mount: &Mount) -> BindMount {
+    let part = Some(mount.sub_path.clone()).filter(|path| !path.is_empty());
+    BindMount {
+        source: Some(shown.image.clone()),
+        target: Some(mount.path.clone()),
+        typ: Some(MountType::IMAGE),
+        read_only: Some(true),
+        image_options: part.map(|part| MountImageOptions { subpath: Some(part) }),
+        ..BindMount::default()
+    }
+}
+
+/// The same files as [`image_mount`], for an engine that cannot mount images: Docker's volume
+/// driver mounts the image's layers when the container starts, and unmounts them when it ends.
+/// `None` when the image is not `stored` as layers, or only a part of the image is wanted.
+///
+/// Docker does not count this as a use of the image, so `docker image prune -a` may delete the
+/// layers while the pod runs.
+pub(super) fn layers_mount(image: &BindMount, stored: Option<DriverData>) -> Option<BindMount> {
+    let layers = stored.filter(|stored| stored.name == "overlay2")?.data;
+    let top = layers.get("UpperDir").filter(|_| image.image_options.is_none())?;
+    let (kind, device, how) = match layers.get("LowerDir") {
+        Some(below) => ("overlay", "overlay", format!("ro,lowerdir={top}:{below}")),
+        // An overlay has two layers or more.
+        None => ("none", top.as_str(), "ro,bind".to_owned()),
+    };
+    let options = [("type", kind), ("device", device), ("o", how.as_str())];
+    Some(BindMount {
+        target: image.target.clone(),
+        typ: Some(MountType::VOLUME),
+        volume_options: Some(MountVolumeOptions {
+            no_copy: Some(true),
+            driver_config: Some(local_driver(options)),
+            ..MountVolumeOptions::default()
+        }),
+        ..BindMount::default()
+    })
+}
+
+/// The parts of a container's configuration that depend on the node.
+pub(super) struct NodeParts {
+    /// The mounts of volumes and files.
+    pub(super) mounts: Vec<BindMount>,
+    /// The block devices.
+    pub(super) devices: Vec<DeviceMapping>,
+    /// Docker's security options.
+    pub(super) security: Vec<String>,
+    /// The cgroup of the pod, if the pod has one.
+    pub(super) cgroup_parent: Option<String>,
+    /// The OOM score: the kernel kills containers with a high score first when memory is short.
+    pub(super) oom_score_adj: i64,
+}
+
+/// The node's block devices for the volumes of a container.
+pub(super) fn devices(
+    want: &Assignment,
+    spec: &ContainerSpec,
+) -> Result<Vec<DeviceMapping>, Error> {
+    let device = |device: &Device| {
+        let volume = want.volumes.iter().find(|volume| volume.name == device.volume);
+        let Some((Ok(Source::Host { path, kind: HostKind::BlockDevice }), volume)) =
+            volume.map(|volume| (&volume.source, volume))
+        else {
+            let text = format!("volume {:?} is not a block device", device.volume);
+            return Err(Error::Refused(text));
+        };
+        Ok(DeviceMapping {
+            path_on_host: Some(path.clone()),
+            path_in_container: Some(device.path.clone()),
+            cgroup_permissions: Some(if volume.read_only { "r" } else { "rwm" }.to_owned()),
+        })
+    };
+    spec.devices.iter().map(device).collect()
+}
+
+pub(super) fn container_body(
+    want: &Assignment,
+    spec: &ContainerSpec,
+    make: &Make,
+    node: NodeParts,
+) -> Result<ContainerCreateBody, Error> {
+    let run = spec.run.as_ref().map_err(|e| Error::Refused(e.clone()))?;
+    let mut labels = want.labels();
+    labels.extend(
+        [
+            (labels::KIND, "container".to_owned()),
+            (labels::CONTAINER, make.name.clone()),
+            (labels::ATTEMPT, make.attempt.to_string()),
+            (labels::BACKOFF, make.backoff.as_millis().to_string()),
+            (labels::HASH, spec.hash.clone()),
+            (labels::SANDBOX, make.sandbox.clone()),
+        ]
+        .map(|(k, v)| (k.to_owned(), v)),
+    );
+    let some = |words: &Vec<String>| Some(words.clone()).filter(|w| !w.is_empty());
+    let healthcheck = HealthConfig { test: Some(vec!["NONE".into()]), ..HealthConfig::default() };
+    Ok(ContainerCreateBody {
+        image: Some(spec.image.clone()),
+        labels: Some(labels.into_iter().collect()),
+        env: Some(run.env.iter().map(|(k, v)| format!("{k}={v}")).collect()),
+        entrypoint: some(&run.command),
+        cmd: some(&run.args),
+        working_dir: Some(run.working_dir.clone()).filter(|d| !d.is_empty()),
+        user: Some(spec.security.user(&make.image_user)).filter(|u| !u.is_empty()),
+        tty: Some(run.tty),
+        open_stdin: Some(run.stdin),
+        stdin_once: Some(run.stdin_once),
+        // Kubernetes' probes replace the health check of the image.
+        healthcheck: Some(healthcheck),
+        host_config: Some(host_config(want, spec, make, node)),
+        ..ContainerCreateBody::default()
+    })
+}
+
+fn host_config(
+    want: &Assignment,
+    spec: &ContainerSpec,
+    make: &Make,
+    node: NodeParts,
+) -> HostConfig {
+    let joined = format!("container:{}", make.sandbox);
+    let (limits, security, pod) = (&spec.limits, &spec.security, &want.sandbox);
+    // An empty list means that no part of `/proc` is hidden or read-only.
+    let unmasked = security.unmasked_proc.then(Vec::new);
+    let (size, files) = LOG_SIZE;
+    let log = [("max-size".to_owned(), size.to_owned()), ("max-file".to_owned(), files.to_owned())];
+    let non_empty = |list: &Vec<String>| Some(list.clone()).filter(|l| !l.is_empty());
+    let set = |value: i64| Some(value).filter(|v| *v > 0);
+    HostConfig {
+        network_mode: Some(if pod.host_network { "host".to_owned() } else { joined.clone() }),
+        ipc_mode: Some(if pod.host_ipc { "host".to_owned() } else { joined.clone() }),
+        pid_mode: match (pod.host_pid, pod.share_pid, &make.target) {
+            (true, ..) => Some("host".to_owned()),
+            (false, true, _) => Some(joined),
+            (false, false, target) => target.as_ref().map(|id| format!("container:{id}")),
+        },
+        mounts: Some(node.mounts),
+        devices: Some(node.devices).filter(|devices| !devices.is_empty()),
+        cpu_shares: set(limits.cpu_shares),
+        cpu_period: set(limits.cpu_quota_us).map(|_| resources::CPU_PERIOD_US),
+        cpu_quota: set(limits.cpu_quota_us),
+        memory: set(limits.memory_bytes),
+        // The same as the memory limit, so there is no swap.
+        memory_swap: set(limits.memory_bytes),
+        oom_score_adj: Some(node.oom_score_adj),
+        cgroup_parent: node.cgroup_parent,
+        userns_mode: users_mode(pod.users),
+        runtime: pod.runtime.clone(),
+        masked_paths: unmasked.clone(),
+        readonly_paths: unmasked,
+        cap_add: non_empty(&security.add),
+        cap_drop: non_empty(&security.drop),
+        group_add: non_empty(&security.groups),
+        privileged: Some(security.privileged),
+        readonly_rootfs: Some(security.read_only_root),
+        security_opt: non_empty(&node.security),
+        log_config: Some(HostConfigLogConfig {
+            typ: Some("json-file".to_owned()),
+            config: Some(log.into_iter().collect()),
+        }),
+        ..HostConfig::default()
+    }
+}
+
+/// The request to Docker that changes the limits of a running container.
+pub(super) fn update_body(limits: &Limits) -> ContainerUpdateBody {
+    let set = |value: i64| Some(value).filter(|v| *v > 0);
+    ContainerUpdateBody {
+        cpu_shares: set(limits.cpu_shares),
+        cpu_period: set(limits.cpu_quota_us).map(|_| resources::CPU_PERIOD_US),
+        cpu_quota: set(limits.cpu_quota_us),
+        memory: set(limits.memory_bytes),
+        memory_swap: set(limits.memory_bytes),
+        ..ContainerUpdateBody::default()
+    }
+}
+
+/// The limits of a container in Docker.
+pub(super) fn limits_of(host: &HostConfig) -> Limits {
+    Limits {
+        cpu_shares: host.cpu_shares.unwrap_or_default(),
+        cpu_quota_us: host.cpu_quota.unwrap_or_default(),
+        memory_bytes: host.memory.unwrap_or_default(),
+        oom_score_adj: host.oom_score_adj.unwrap_or_default(),
+    }
+}
+
+/// The login for an image in Docker's form. The containerd image store uses it only when it names
+/// the host of the image, and not a pattern.
+pub(super) fn credentials(login: &Login, image: &str) -> DockerCredentials {
+    let (serveraddress, secret) = (Some(host_of(image).to_owned()), Some(login.password.clone()));
+    let bare = DockerCredentials { serveraddress, ..DockerCredentials::default() };
+    if login.user == TOKEN_USER {
+        return DockerCredentials { identitytoken: secret, ..bare };
+    }
+    DockerCredentials { username: Some(login.user.clone()), password: secret, ..bare }
+}

@@ -1,0 +1,192 @@
+//! The network traffic of pods, counted at their sandboxes, which hold the pods' networks.
+
+use std::{sync::Arc, time::Duration};
+
+use agent_core::pod::state::labels;
+use bollard::{
+    Docker,
+    models::{ContainerNetworkStats, ContainerSummary},
+    query_parameters::{ListContainersOptionsBuilder, StatsOptionsBuilder},
+};
+use futures_util::StreamExt;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout},
+};
+
+use crate::network::veth;
+
+/// The counts of the node's own interfaces.
+const INTERFACES: &str = "/proc/net/dev";
+/// Time for which counts are kept.
+const KEPT: Duration = Duration::from_secs(5);
+/// Longest time for all sandboxes, below Prometheus' usual limit of 10 s for a scrape.
+const ALL: Duration = Duration::from_secs(5);
+/// Most sandboxes that are read at the same time.
+const TOGETHER: usize = 8;
+
+/// The traffic of one network interface of a pod since the start of its network.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// The pod's namespace.
+    pub namespace: String,
+    /// The pod.
+    pub pod: String,
+    /// The id of the sandbox in the engine.
+    pub id: String,
+    /// The name of the sandbox in the engine.
+    pub name: String,
+    /// The image of the sandbox.
+    pub image: String,
+    /// `eth0`
+    pub interface: String,
+    /// Received packets and bytes.
+    pub received: Counters,
+    /// Sent packets and bytes.
+    pub sent: Counters,
+}
+
+/// The counters of one direction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Bytes.
+    pub bytes: u64,
+    /// Packets.
+    pub packets: u64,
+    /// Packets with an error.
+    pub errors: u64,
+    /// Packets that were dropped.
+    pub dropped: u64,
+}
+
+/// The last counts, with the time of their reading.
+type Sample = (Instant, Vec<Traffic>);
+
+/// Reads the counts of the sandboxes on request. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Counter {
+    docker: Docker,
+    last: Arc<Mutex<Option<Sample>>>,
+}
+
+impl Counter {
+    pub(crate) fn new(docker: Docker) -> Self {
+        Self { docker, last: Arc::default() }
+    }
+
+    /// The traffic of all pods with a network of their own. Pods whose counts the engine did not
+    /// give in time are left out.
+    pub(crate) async fn look(&self) -> Vec<Traffic> {
+        let mut last = self.last.lock().await;
+        if let Some((at, known)) = last.as_ref()
+            && at.elapsed() < KEPT
+        {
+            return known.clone();
+        }
+        let ports = std::fs::read_to_string(INTERFACES).unwrap_or_default();
+        let mut found = Vec::new();
+        let all = async {
+            let sandboxes = self.sandboxes().await.into_iter();
+            let looks = sandboxes.map(|sandbox| one(&self.docker, &ports, sandbox));
+            let mut looks = futures_util::stream::iter(looks).buffer_unordered(TOGETHER);
+            while let Some(of_pod) = looks.next().await {
+                found.extend(of_pod);
+            }
+        };
+        if timeout(ALL, all).await.is_err() {
+            tracing::debug!(event = "figures of networks are late");
+        }
+        *last = Some((Instant::now(), found.clone()));
+        found
+    }
+
+    async fn sandboxes(&self) -> Vec<ContainerSummary> {
+        let label = format!("{}=sandbox", labels::KIND);
+        let filters = [("label".to_owned(), vec![label])].into_iter().collect();
+        let options = ListContainersOptionsBuilder::new().filters(&filters).build();
+        self.docker.list_containers(Some(options)).await.unwrap_or_else(|error| {
+            tracing::debug!(event = "sandboxes not listed", %error);
+            Vec::new()
+        })
+    }
+}
+
+async fn one(docker: &Docker, ports: &str, sandbox: ContainerSummary) -> Vec<Traffic> {
+    let label = |name: &str| {
+        let value = sandbox.labels.as_ref().and_then(|labels| labels.get(name));
+        value.cloned().unwrap_or_default()
+    };
+    let port = label(labels::IP).parse().ok().and_then(|ip| at_port(ports, &veth::port(ip)));
+    let interfaces = match port {
+        Some(passed) => vec![("eth0".to_owned(), passed)],
+        None => of_engine(docker, sandbox.id.as_deref().unwrap_or_default()).await,
+    };
+    let name = sandbox.names.iter().flatten().next().cloned().unwrap_or_default();
+    let traffic = interfaces.into_iter().map(|(interface, (received, sent))| Traffic {
+        namespace: label(labels::NAMESPACE),
+        pod: label(labels::POD),
+        id: sandbox.id.clone().unwrap_or_default(),
+        name: name.trim_start_matches('/').to_owned(),
+        image: sandbox.image.clone().unwrap_or_default(),
+        interface,
+        received,
+        sent,
+    });
+    traffic.collect()
+}
+
+/// The counts of a pod that the agent connected, from the pod's port on the bridge: what the port
+/// receives, the pod sends.
+fn at_port(interfaces: &str, port: &str) -> Option<(Counters, Counters)> {
+    let line = interfaces.lines().find_map(|line| line.trim().strip_prefix(port))?;
+    let counts: Vec<u64> =
+        line.strip_prefix(':')?.split_whitespace().map_while(|count| count.parse().ok()).collect();
+    let of = |at: usize| {
+        let &[bytes, packets, errors, dropped] = counts.get(at..at + 4)? else { return None };
+        Some(Counters { bytes, packets, errors, dropped })
+    };
+    Some((of(8)?, of(0)?))
+}
+
+/// The counts of the interfaces that the engine connected.
+async fn of_engine(docker: &Docker, id: &str) -> Vec<(String, (Counters, Counters))> {
+    let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
+    let mut stats = std::pin::pin!(docker.stats(id, Some(options)));
+    // A sandbox that has ended meanwhile has no counts.
+    let Some(Ok(stats)) = stats.next().await else { return Vec::new() };
+    let interfaces = stats.networks.unwrap_or_default().into_iter();
+    interfaces.map(|(interface, counts)| (interface, passed(&counts))).collect()
+}
+
+fn passed(counts: &ContainerNetworkStats) -> (Counters, Counters) {
+    let of = |[bytes, packets, errors, dropped]: [Option<u64>; 4]| Counters {
+        bytes: bytes.unwrap_or_default(),
+        packets: packets.unwrap_or_default(),
+        errors: errors.unwrap_or_default(),
+        dropped: dropped.unwrap_or_default(),
+    };
+    (
+        of([counts.rx_bytes, counts.rx_packets, counts.rx_errors, counts.rx_dropped]),
+        of([counts.tx_bytes, counts.tx_packets, counts.tx_errors, counts.tx_dropped]),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_of_a_pod_counts_the_other_way_round() {
+        let text = "Inter-|   Receive\n face |bytes\n    lo: 9 9 0 0 0 0 0 0 9 9 0 0 0 0 0 0\n\
+                    pod0af40105: 100 2 3 4 0 0 0 0 500 6 7 8 0 0 0 0\n";
+        let counters = |[bytes, packets, errors, dropped]: [u64; 4]| Counters {
+            bytes,
+            packets,
+            errors,
+            dropped,
+        };
+        let passed = at_port(text, "pod0af40105");
+        assert_eq!(passed, Some((counters([500, 6, 7, 8]), counters([100, 2, 3, 4]))));
+        assert_eq!(at_port(text, "pod0af40106"), None);
+    }
+}
