@@ -8,7 +8,7 @@
 //!
 //! In: names and key files. Out: certificates, rustls configurations, the [`Identity`] of a peer,
 //! and a peer's answers. Used by `server`, `agent` and `cli`. Never here: permissions and the
-//! claims of tokens (`api` decides on both), records of join tokens (`server::join`).
+//! claims of tokens (`api` decides on both), records of join tokens (`server::membership::join`).
 //!
 //! Inside the cluster only TLS 1.3 is supported. As in Kubernetes, the CN of a certificate is the
 //! user, and each O is a group. Hosts outside the cluster are reached by [`ExternalClient`].

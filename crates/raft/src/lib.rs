@@ -1,10 +1,11 @@
 //! The replicated log: entries that a majority of the servers has on disk, in one order, applied on
 //! every server.
 //!
-//! In: proposals (bytes) from `server::driver` and from writes through the API, and the peers'
-//! messages over the streams that `server` accepts. Out: each committed entry, once and in order,
-//! to the one [`Machine`] that the log drives, and the machine's answer to the proposer. Only
-//! `server` calls this room: it starts a [`Node`] and passes it accepted streams.
+//! In: proposals (bytes) from `server::leader_tasks::controller_manager` and from writes through
+//! the API, and the peers' messages over the streams that `server` accepts. Out: each committed
+//! entry, once and in order, to the one [`Machine`] that the log drives, and the machine's answer
+//! to the proposer. Only `server` calls this room: it starts a [`Node`] and passes it accepted
+//! streams.
 //!
 //! The log never reads the content of an entry, never decides, never acknowledges an entry that a
 //! majority has not fsynced, never cuts off an entry that may have been acknowledged, and exposes

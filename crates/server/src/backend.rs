@@ -38,24 +38,32 @@ use state::{Command, Outcome, View};
 use tokio::sync::watch;
 
 use super::{
-    Store, branches, clock,
-    dispatch::Dispatch,
-    driver::DriverStats,
-    export,
+    Store, branches,
+    certificates::keys::Keys,
+    clock, export,
     extension_client::ExtensionClient,
     import,
-    keys::Keys,
+    leader_tasks::{
+        controller_manager::DriverStats,
+        dispatch::Dispatch,
+        presence,
+        presence::{NodePages, PAGES_PATH},
+    },
+    notifications::NotifyStats,
     nudge::Nudge,
-    presence::{self, NodePages, PAGES_PATH},
-    preview::{self, Look, Preview},
-    receivers::NotifyStats,
+    preview,
+    preview::{Look, Preview},
     sealed::Opener,
     settings::Settings,
 };
 use crate::{
-    ask_leader::{News, ask_commit, ask_draft, ask_rollback},
-    ask_node::{ask_in_time, ask_node},
-    silence::{ImpairedServers, LeaderSilence, losses_tolerated, printed_member, with_silence},
+    http::{
+        leader_client::{News, ask_commit, ask_draft, ask_rollback},
+        node_client::{ask_in_time, ask_node},
+    },
+    membership::silence::{
+        ImpairedServers, LeaderSilence, losses_tolerated, printed_member, with_silence,
+    },
     webhooks::Caller,
 };
 

@@ -14,7 +14,7 @@ use pki::{FrontProxyCa, TrustAnchors};
 use rustls::ClientConfig;
 use tokio::{sync::watch, time::timeout};
 
-use super::{Store, ask_node::ask_node, keys::Keys};
+use super::{Store, certificates::keys::Keys, http::node_client::ask_node};
 
 /// The time for a request of the server itself, as in Kubernetes' checks of availability.
 const OWN_REQUEST_TIME_MAX: Duration = Duration::from_secs(5);

@@ -11,66 +11,46 @@
 //!
 //! Never here: decisions. Each loop calls a pure room and carries out the result.
 
-mod acme;
-mod acme_timing;
-mod aggregation;
-mod ask_leader;
-mod ask_node;
-mod autoscale;
+mod audit;
 mod backend;
 mod backup;
 mod begin;
 mod branches;
+mod certificates;
 mod clock;
 mod commit;
 mod commit_webhooks;
-mod compare;
-mod deeds;
 mod difference;
-mod dispatch;
 mod drift;
-mod driver;
 mod export;
 mod extension_client;
 mod follow;
-mod forward;
 mod github_app;
 mod history;
+mod http;
 mod import;
 mod import_error;
-mod ipv6;
 mod issuers;
-mod join;
-mod keys;
-mod listen;
-mod machine;
-mod members;
+mod leader_tasks;
+mod membership;
 #[cfg(test)]
 mod mock_host;
+mod notifications;
 mod nudge;
 mod password_file;
-mod presence;
 mod preview;
 mod read_commit;
 mod recall;
-mod receivers;
 mod remote_bases;
 mod remote_file;
 mod rendered_commit;
 mod rendered_kustomizations;
-mod renew;
 mod repository;
-mod request_body;
-mod resume;
-mod reviews;
 mod rollback;
-mod rotation;
 mod sealed;
 mod settings;
-mod signer;
-mod silence;
 mod sources;
-mod stalled;
+mod state_machine;
 mod store;
 mod units;
 mod unpushed;
@@ -94,10 +74,10 @@ use follow::SourceImporter;
 use futures_util::future::BoxFuture;
 use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
 use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
+use leader_tasks::presence::NodePages;
 use model::{CommitId, text};
 use password_file::PasswordFile;
 use pki::{KeyFiles, TrustAnchors};
-use presence::NodePages;
 use raft::{Node, TlsDial};
 use sops::Keyring;
 use state::{Command, MAIN_SOURCE};
@@ -105,15 +85,19 @@ use supervisor::CriticalTasks;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
-pub use backup::{Backup, BackupError, PATH as BACKUP_PATH};
-pub use begin::{FirstCommit, begin, own_branch};
-pub use join::{
-    CERTIFICATE_DAYS, JoinAnswer, JoinRequest, JoinRole, LEADER_HEADER, RenewRequest, TokenAnswer,
-    TokenRequest, join_path, node_leaf_of, server_leaf,
+pub use backup::{
+    Backup, BackupError, PATH as BACKUP_PATH,
+    resume::{accept_loss, begin_from, view_of_folder},
 };
-pub use members::{MemberRequest, RemoveRequest};
-pub use resume::{accept_loss, begin_from, view_of_folder};
-pub use rotation::KeysRequest;
+pub use begin::{FirstCommit, begin, own_branch};
+pub use certificates::rotation::KeysRequest;
+pub use membership::{
+    join::{
+        CERTIFICATE_DAYS, JoinAnswer, JoinRequest, JoinRole, LEADER_HEADER, RenewRequest,
+        TokenAnswer, TokenRequest, join_path, node_leaf_of, server_leaf,
+    },
+    members::{MemberRequest, RemoveRequest},
+};
 pub use settings::{check_settings, join_settings, with_stored_settings};
 pub use store::Store;
 pub use vet::{Judgement, judge};
@@ -212,11 +196,11 @@ impl Server {
     }
 
     async fn open(dir: &Path, config: &ServerConfig, setup: Option<Setup>) -> Result<Self, Error> {
-        resume::finish(dir)?;
+        backup::resume::finish(dir)?;
         let keys = KeyFiles::new(dir.join(PKI));
         let host = config.advertise.map(|address| address.ip().to_string());
         let names = config.names.iter().cloned().chain(host).collect();
-        let keyring = renew::Keyring::open(keys, names)?;
+        let keyring = certificates::renew::Keyring::open(keys, names)?;
         let keys = keyring.keys();
         let listener = bind(config.listen).await?;
         let metrics_listener = bind(config.metrics).await?;
@@ -227,7 +211,7 @@ impl Server {
         // libgit2's first call reads all roots of trust of the machine; the log is read meanwhile.
         let checked = config.source.clone();
         let remote = tokio::task::spawn_blocking(move || remote(&checked));
-        let (machine, views) = machine::StateMachine::new();
+        let (machine, views) = state_machine::StateMachine::new();
         let dial = keyring.servers();
         let raft_config = raft_config(dir, config, advertised(config, api_address));
         let node = Node::start(raft_config, machine, Arc::new(TlsDial { config: dial })).await?;
@@ -236,7 +220,7 @@ impl Server {
         let mirror = open_mirror(dir, &config.source, remote.await??).await?;
         let stop = CancellationToken::new();
         let mut loops = CriticalTasks::default();
-        let reports: driver::SharedAgents = Arc::default();
+        let reports: leader_tasks::controller_manager::SharedAgents = Arc::default();
         let timing = controllers::Timing::from(&settings.active().config.timing);
         let opener = sealed::Opener::new(store.clone(), Arc::new(age_keys(&config.source)?));
         let importer = import::Importer::new(
@@ -247,7 +231,7 @@ impl Server {
         );
         let importer = importer.opening(opener.keyring()).awaiting(timing.node_return_seconds);
         let importer = Arc::new(importer.fetching_within(config.source.fetch_seconds));
-        let agents = dispatch::Dispatch::new(
+        let agents = leader_tasks::dispatch::Dispatch::new(
             store.clone(),
             (reports.clone(), timing.node_return_seconds),
             (opener.clone(), keys.clone()),
@@ -272,8 +256,8 @@ impl Server {
             pages: pages.clone(),
             nudge: nudge.clone(),
             store: store.clone(),
-            leader_silence: silence::LeaderSilence::default(),
-            impaired: silence::ImpairedServers::default(),
+            leader_silence: membership::silence::LeaderSilence::default(),
+            impaired: membership::silence::ImpairedServers::default(),
             importer: importer.clone(),
             mirror: mirror.clone(),
             agents: agents.clone(),
@@ -290,7 +274,7 @@ impl Server {
         let source = config.source.clone();
         let agents_of_joins = agents.clone();
         let age_key = age_text(&source)?;
-        let joins = join::Joins {
+        let joins = membership::join::Joins {
             store: store.clone(),
             agents: agents_of_joins,
             keys: keys.clone(),
@@ -300,17 +284,18 @@ impl Server {
         };
         let apiserver::Routers { tls: front, plain: plain_router } =
             apiserver::routers(backend.clone());
-        let forwards = forward::router(store.clone(), importer.clone(), nudge);
-        let forwards = forwards.merge(forward::pages(pages.clone()));
+        let forwards = http::forward::router(store.clone(), importer.clone(), nudge);
+        let forwards = forwards.merge(http::forward::pages(pages.clone()));
         let forwards = forwards.merge(settings::sync::router(settings));
-        let rotations = rotation::Rotations {
+        let rotations = certificates::rotation::Rotations {
             store: store.clone(),
             agents: agents.clone(),
             keys: keys.clone(),
-            latecomers: rotation::Latecomers::default(),
+            latecomers: certificates::rotation::Latecomers::default(),
         };
-        let recorded = join::router(Arc::new(joins)).merge(rotation::router(rotations.clone()));
-        let services = listen::Services {
+        let recorded = membership::join::router(Arc::new(joins))
+            .merge(certificates::rotation::router(rotations.clone()));
+        let services = http::listen::Services {
             store: store.clone(),
             http: front.merge_recorded(recorded).merge(forwards),
             agents,
@@ -318,26 +303,28 @@ impl Server {
             keys: keys.clone(),
             latecomers: rotations.latecomers.clone(),
         };
-        loops.spawn(listen::serve(listener, keyring.listener(), services, stop.clone()));
+        loops.spawn(http::listen::serve(listener, keyring.listener(), services, stop.clone()));
         let renewals = keyring.listener();
         loops.spawn(keyring.run(store.views(), stop.clone()));
         loops.spawn(plain(metrics_listener, plain_router, stop.clone()));
         set_up(&store, config, setup).await?;
         match config.network.cluster("").map(|network| network.ipv6) {
-            Ok(Some(ranges)) => loops.spawn(ipv6::run(store.clone(), ranges, stop.clone())),
+            Ok(Some(ranges)) => {
+                loops.spawn(leader_tasks::ipv6::run(store.clone(), ranges, stop.clone()))
+            }
             Ok(None) => {}
             // The cluster has its settings, and goes on with them.
             Err(why) => tracing::warn!(event = "settings not used", why),
         }
         let address = advertised(config, api_address);
         if config.advertise.is_some() {
-            let telling = members::tell_address(store.clone(), address);
+            let telling = membership::members::tell_address(store.clone(), address);
             let telling = stop.clone().run_until_cancelled_owned(telling);
             loops.spawn(async { telling.await.unwrap_or_default() });
         }
         settings::tasks::spawn(&mut loops, &backend, reports, address, &stop);
-        loops.spawn(signer::run(store.clone(), keys, stop.clone()));
-        loops.spawn(aggregation::run(extensions, catalog, stop.clone()));
+        loops.spawn(certificates::signer::run(store.clone(), keys, stop.clone()));
+        loops.spawn(leader_tasks::aggregation::run(extensions, catalog, stop.clone()));
         loops.spawn(rotations.run(stop.clone()));
         loops.spawn(preview::Previewer::new(importer.clone()).run(branches, stop.clone()));
         loops.spawn({
@@ -349,7 +336,7 @@ impl Server {
             async move { sources.run(stop).await }
         });
         let (tell, wrong) = watch::channel(None);
-        loops.spawn(compare::run(node, tell, stop.clone()));
+        loops.spawn(membership::consistency::run(node, tell, stop.clone()));
         let (api, metrics) = (api_address, metrics_address);
         Ok(Self { store, api, metrics, stop, loops, wrong, pages, renewals })
     }
@@ -363,7 +350,11 @@ impl Server {
     /// pods. `pages` are the pages that an agent of the machine would serve.
     pub fn show(&mut self, machine: ServerMachine, pages: Router) {
         self.pages.get_or_init(|| pages);
-        self.loops.spawn(presence::run(self.store.clone(), machine, self.stop.clone()));
+        self.loops.spawn(leader_tasks::presence::run(
+            self.store.clone(),
+            machine,
+            self.stop.clone(),
+        ));
     }
 
     /// Changes whenever keys or certificates in the server's folder were replaced.
@@ -477,7 +468,7 @@ fn raft_config(dir: &Path, config: &ServerConfig, address: SocketAddr) -> raft::
         election_max: Duration::from_millis(config.raft.election_ms_max),
         accept_loss: config.accept_loss,
         key_file: log_keys(dir, config),
-        ..raft::Config::new(dir.join(resume::LOG), address.to_string())
+        ..raft::Config::new(dir.join(backup::resume::LOG), address.to_string())
     }
 }
 

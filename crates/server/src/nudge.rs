@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use super::{Store, sources::Sources};
-use crate::ask_leader::{News, ask_look};
+use crate::http::leader_client::{News, ask_look};
 
 /// The state of the messages to the leader. All news that arrive during one message are sent in one
 /// further message.

@@ -8,8 +8,8 @@ use rustls::ClientConfig;
 use state::{Command, Draft, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, Refusal, View};
 use tokio::sync::watch;
 
-use super::{clock, machine::StateMachine, settings::ActiveSettings};
-use crate::ask_leader::ask;
+use super::{clock, settings::ActiveSettings, state_machine::StateMachine};
+use crate::http::leader_client::ask;
 
 /// Most attempts to propose an entry whose result is uncertain. Each attempt waits for an election
 /// to end.

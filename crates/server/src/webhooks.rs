@@ -13,7 +13,7 @@ use pki::{Answer, AskLimits, ExternalClient, TrustAnchors, ask_over};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::{Store, ask_node::ask_node};
+use super::{Store, http::node_client::ask_node};
 
 /// Most bytes of an answer, which may have a patch that replaces the whole object.
 const ANSWER_BYTES_MAX: usize = 8 << 20;

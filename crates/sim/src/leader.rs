@@ -24,7 +24,7 @@ const ROUND: Duration = Duration::from_millis(2);
 /// The time from a change to the messages that tell agents about it.
 const TELL: Duration = Duration::from_millis(1);
 
-/// The longest time between two rounds (as in `server::driver`).
+/// The longest time between two rounds (as in `server::leader_tasks::controller_manager`).
 const SERVERS_EVERY: Duration = Duration::from_secs(10);
 
 /// Most rounds in a row without a pause: a controller that never stops planning is a bug.

@@ -3,7 +3,7 @@
 //! In: an authenticated and authorized request, and the APIServices of the View. Out: the answer of
 //! the extension server, which gets the user in headers ([`identity`]). [`catalog`] has the
 //! resources of these servers for discovery. Never here: connections, certificates and the checks
-//! of availability, which `server::aggregation` does.
+//! of availability, which `server::leader_tasks::aggregation` does.
 
 pub(crate) mod catalog;
 mod identity;

@@ -1,7 +1,7 @@
 //! The condition `Available` of APIServices with a Service, with Kubernetes' reasons.
 //!
-//! `server::aggregation` asks an extension server for its discovery document when State shows no
-//! [`obstacle`], and proposes the [`commands`] for the result.
+//! `server::leader_tasks::aggregation` asks an extension server for its discovery document when
+//! State shows no [`obstacle`], and proposes the [`commands`] for the result.
 
 use k8s_openapi::{
     api::{core::v1::Service, discovery::v1::EndpointSlice},

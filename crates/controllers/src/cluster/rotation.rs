@@ -2,7 +2,7 @@
 //!
 //! A step begins when every machine has done the one before, so at each moment every machine
 //! accepts what every other one shows, and a machine that was away can go on from where it was. Who
-//! does the steps is `server::rotation`.
+//! does the steps is `server::certificates::rotation`.
 
 use model::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,10 @@
 //! Requests for certificates: decides which of them the cluster's own signers sign or refuse, and
 //! deletes old ones (kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests).
 //!
-//! No request is approved automatically: machines join without such requests (`server::join`), so
-//! each request waits for a person. The leader has the key and signs the approved requests; it
-//! takes the orders from [`due`], and writes [`signed`] or [`failed`].
+//! No request is approved automatically: machines join without such requests
+//! (`server::membership::join`), so each request waits for a person. The leader has the key and
+//! signs the approved requests; it takes the orders from [`due`], and writes [`signed`] or
+//! [`failed`].
 
 use std::collections::BTreeSet;
 

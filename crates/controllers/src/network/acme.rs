@@ -1,9 +1,9 @@
 //! Certificates from an ACME server: finds those that are due, and stores them in the cluster.
 //!
 //! In: a View. Out: the orders for Ingresses and Gateways whose certificate is missing or expires
-//! soon, and the commands that store the account, the answers and the certificates. `server::acme`
-//! talks to the ACME server. Each attempt is stored before it begins, so that a leader that crashes
-//! repeatedly does not order repeatedly.
+//! soon, and the commands that store the account, the answers and the certificates.
+//! `server::leader_tasks::acme` talks to the ACME server. Each attempt is stored before it begins,
+//! so that a leader that crashes repeatedly does not order repeatedly.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -16,11 +16,7 @@ use serde_json::Value;
 use sops::Keyring;
 use state::{MAIN_SOURCE, Origin, Quota, View};
 
-use super::{
-    class,
-    sheet::{self, Sheet},
-    words,
-};
+use super::{class, message, plaintext_file, plaintext_file::Sheet};
 use crate::{rendered_commit::RenderedCommit, rendered_kustomizations, sealed::shown};
 
 /// The error of a write that was abandoned at the deadline of its commit.
@@ -110,7 +106,7 @@ pub(super) fn gather_until(
             Err(why) => WriteOutcome::Refused(why),
         });
     }
-    let message = words::message(&draft.lines, draft.now.manifests.is_empty());
+    let message = message::message(&draft.lines, draft.now.manifests.is_empty());
     CommitDraft { outcomes, changes: draft.now.files, message }
 }
 
@@ -118,7 +114,7 @@ pub(super) fn gather_until(
 struct Draft<'g> {
     ground: &'g Ground<'g>,
     now: Rewritten,
-    lines: Vec<words::Line>,
+    lines: Vec<message::Line>,
 }
 
 impl<'g> Draft<'g> {
@@ -135,12 +131,12 @@ impl<'g> Draft<'g> {
         let edit = |found: Option<&Object>| change(request, found, view);
         let (mut made, change) = rewrite(ground, MAIN_SOURCE, &self.now, &request.key, edit)?;
         made.changed.insert(request.key.clone());
-        let line = words::Line::of(request, &change);
+        let line = message::Line::of(request, &change);
         let lines = [self.lines.as_slice(), std::slice::from_ref(&line)].concat();
         let facts = Facts {
             commit: known.commit().clone(),
             spec: CommitSpec { source: MAIN_SOURCE.to_owned(), ..CommitSpec::default() },
-            trailers: words::message(&lines, made.manifests.is_empty()).trailers,
+            trailers: message::message(&lines, made.manifests.is_empty()).trailers,
             seen_at: now,
         };
         let candidate =
@@ -193,7 +189,7 @@ fn rewrite(
         find: &|path| ground.find(path),
         is_plain: &|path| known.is_plain(path),
         readers: &|path| known.readers(path),
-        new_file: &|value| sheet::new_file(ground, &kinds, value),
+        new_file: &|value| plaintext_file::new_file(ground, &kinds, value),
     };
     let sheet = Sheet::open(ground, &repository, now, key).map_err(refused)?;
     let manifests = sheet.plain.manifests.with_custom(&kinds, &mut BTreeSet::new());

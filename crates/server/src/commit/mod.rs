@@ -6,9 +6,9 @@
 mod class;
 mod deliver;
 mod gather;
+mod message;
+mod plaintext_file;
 mod queue;
-mod sheet;
-mod words;
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -38,8 +38,8 @@ use super::{clock, export, import::Importer, import_error::Error, repository::So
 pub(super) use self::{
     deliver::LocalCommit,
     gather::{Ground, edit_object},
+    message::author,
     queue::Queue,
-    words::author,
 };
 
 /// Seconds that a write waits for earlier writes: half of the time that a request may take, so that

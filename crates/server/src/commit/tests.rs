@@ -35,8 +35,13 @@ fn check(changed: impl Fn(&mut Value), expected: Expect) {
         adopt: false,
     };
     let change = self::change(&request, view.object(&key), view);
-    let message =
-        |change: &edit::Edit| words::message(&[words::Line::of(&request, change)], false).render();
+    let message = |change: &edit::Edit| {
+        crate::commit::message::message(
+            &[crate::commit::message::Line::of(&request, change)],
+            false,
+        )
+        .render()
+    };
     let words = change.as_ref().map(message).unwrap_or_default();
     let text = match change {
         Ok(edit::Edit::Change(delta)) => {
@@ -103,8 +108,8 @@ fn a_write_that_scales_data_away_approves_it() {
     };
     let approves = |from: u32, to: u32, policy: &str| {
         let write = request("db", Some(set(from, policy)), Some(set(to, policy)));
-        let line = words::Line::of(&write, &edit::Edit::Create(Value::Null));
-        words::message(&[line], false).render().contains("Prune-Approved: yes")
+        let line = crate::commit::message::Line::of(&write, &edit::Edit::Create(Value::Null));
+        crate::commit::message::message(&[line], false).render().contains("Prune-Approved: yes")
     };
     assert!(approves(3, 1, "Delete"));
     assert!(!approves(3, 1, "Retain"));
@@ -135,7 +140,7 @@ fn names_cannot_forge_a_trailer_or_an_author() {
             Via: kubectl/v1.33.2 (patch)
         "#]],
     );
-    let author = |user: &str| words::author(user, Timestamp(0));
+    let author = |user: &str| crate::commit::message::author(user, Timestamp(0));
     let person = author("Ada <root@example.org>\ncommitter x");
     assert_eq!(person.name, "Ada root@example.orgcommitter x");
     assert_eq!(person.email, "Ada.root@example.orgcommitter.x");

@@ -6,7 +6,12 @@ use config::{NotifyConfig, Section, ServerConfig};
 use serde_json::Value;
 use state::Quota;
 
-use crate::{Error, acme::Acme, autoscale::Prometheus, issuers::Issuers, receivers::Receiver};
+use crate::{
+    Error,
+    issuers::Issuers,
+    leader_tasks::{acme::Acme, autoscale::Prometheus},
+    notifications::Receiver,
+};
 
 /// Refuses cluster-wide settings with which no server would start. No other machine is contacted.
 pub fn check_settings(config: &ServerConfig) -> Result<(), Error> {

@@ -15,7 +15,10 @@ use state::{Command, NewEvent, Op};
 use tokio::{sync::watch, time::timeout};
 
 use super::{Mismatches, Settings};
-use crate::{Store, ask_leader::exchange, forward};
+use crate::{
+    Store,
+    http::{forward, leader_client::exchange},
+};
 
 /// The path at which servers exchange their settings.
 const PATH: &str = "/mainstay/v1/members/settings";

@@ -10,7 +10,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{ActiveSettings, check, error_chain, sync};
-use crate::{Error, acme::Acme, autoscale, backend::Backend, driver, export::Exporter};
+use crate::{
+    Error,
+    backend::Backend,
+    export::Exporter,
+    leader_tasks::{acme::Acme, autoscale, controller_manager},
+};
 
 /// The time until a loop is started again whose files could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -20,7 +25,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 pub(crate) fn spawn(
     loops: &mut CriticalTasks,
     server: &Arc<Backend>,
-    reports: driver::SharedAgents,
+    reports: controller_manager::SharedAgents,
     address: SocketAddr,
     stop: &CancellationToken,
 ) {
@@ -40,7 +45,7 @@ pub(crate) fn spawn(
         };
         let (store, stats, keys) =
             (server.store.clone(), server.drives.clone(), server.keys.clone());
-        Ok(driver::run(store, reports.clone(), (config, address), stats, (keys, stop)))
+        Ok(controller_manager::run(store, reports.clone(), (config, address), stats, (keys, stop)))
     }));
     loops.spawn(restarter.clone().run(&[Section::Autoscaling], |server, active, stop| {
         let prometheus = check::prometheus(&active.config)?;

@@ -1,10 +1,10 @@
 //! HorizontalPodAutoscalers: they set a workload's number of pods by measured metrics.
 //!
 //! In: a View, [`Figures`] and the [`Memories`] of all autoscalers. Out: commands that scale
-//! workloads and write the reason into the autoscalers' status. `server::autoscale` collects the
-//! figures every [`PERIOD_SECONDS`]: they are not in State, so no change of State can start a
-//! calculation. While an autoscaler sets the number of a workload, the workload's file does not
-//! ([0041](../../../docs/adr/0041-autoscaled-workloads.md)).
+//! workloads and write the reason into the autoscalers' status. `server::leader_tasks::autoscale`
+//! collects the figures every [`PERIOD_SECONDS`]: they are not in State, so no change of State can
+//! start a calculation. While an autoscaler sets the number of a workload, the workload's file does
+//! not ([0041](../../../docs/adr/0041-autoscaled-workloads.md)).
 
 mod adapter;
 mod count;

@@ -28,13 +28,10 @@ use serde_json::json;
 use state::{ClusterConfig, Outcome};
 use tokio::sync::watch;
 
-use super::{
-    SERVERS_GROUP, Store, backup, clock,
-    deeds::{self, Asker},
-    dispatch::Dispatch,
-    keys::Keys,
-    members,
-    settings::Settings,
+use super::members;
+use crate::{
+    SERVERS_GROUP, Store, audit, audit::Asker, backup, certificates::keys::Keys, clock,
+    leader_tasks::dispatch::Dispatch, settings::Settings,
 };
 
 /// Days for which the certificate of a node or a server is valid. It is renewed when a third of the
@@ -173,19 +170,19 @@ pub struct RenewRequest {
 }
 
 /// The parts of the server that joining needs.
-pub(super) struct Joins {
-    pub(super) store: Store,
-    pub(super) agents: Dispatch,
-    pub(super) keys: watch::Receiver<Arc<Keys>>,
-    pub(super) source: SourceConfig,
+pub(crate) struct Joins {
+    pub(crate) store: Store,
+    pub(crate) agents: Dispatch,
+    pub(crate) keys: watch::Receiver<Arc<Keys>>,
+    pub(crate) source: SourceConfig,
     /// The text of the file that [`DecryptionConfig`](config::DecryptionConfig) names.
-    pub(super) age_key: Option<String>,
+    pub(crate) age_key: Option<String>,
     /// The configuration of this server, for backups and for servers that join.
-    pub(super) settings: Arc<Settings>,
+    pub(crate) settings: Arc<Settings>,
 }
 
 /// The routes of joining; to be merged into the API's.
-pub(super) fn router(joins: Arc<Joins>) -> Router {
+pub(crate) fn router(joins: Arc<Joins>) -> Router {
     Router::new()
         .route("/mainstay/v1/join", post(join))
         .route(backup::PATH, get(backup::answer))
@@ -200,7 +197,7 @@ pub(super) fn router(joins: Arc<Joins>) -> Router {
 
 /// A refusal: a Kubernetes Status, and the leader's address when the reason is that another server
 /// leads.
-pub(super) struct JoinRefusal {
+pub(crate) struct JoinRefusal {
     code: StatusCode,
     reason: &'static str,
     message: String,
@@ -208,16 +205,16 @@ pub(super) struct JoinRefusal {
 }
 
 impl JoinRefusal {
-    pub(super) fn new(code: StatusCode, reason: &'static str, message: impl ToString) -> Self {
+    pub(crate) fn new(code: StatusCode, reason: &'static str, message: impl ToString) -> Self {
         Self { code, reason, message: message.to_string(), leader: None }
     }
 
     /// The refusal of a server that does not lead.
-    pub(super) fn elsewhere(store: &Store) -> Self {
+    pub(crate) fn elsewhere(store: &Store) -> Self {
         ProposeError::NotLeader { leader: store.roles().borrow().leader.clone() }.into()
     }
 
-    pub(super) fn forbidden(message: impl ToString) -> Self {
+    pub(crate) fn forbidden(message: impl ToString) -> Self {
         Self::new(StatusCode::FORBIDDEN, "Forbidden", message)
     }
 }
@@ -275,7 +272,7 @@ async fn join(
                 JoinRole::Server(_) => ("ServerJoined", None),
             };
             let what = format!("{who} joined with token {}", token.id());
-            Ok((deeds::record(&joins.store, about, what, from), Json(answer)))
+            Ok((audit::record(&joins.store, about, what, from), Json(answer)))
         }
         Err(refused) => {
             let (why, from) = (&refused.message, from.map(|Extension(ConnectInfo(from))| from));
@@ -407,7 +404,7 @@ async fn make_token(
         ca_hash: keys.server_ca.hash().map_err(unavailable)?,
         server: joins.store.own_address(),
     };
-    Ok((deeds::record(&joins.store, ("TokenCreated", None), what, from), Json(answer)))
+    Ok((audit::record(&joins.store, ("TokenCreated", None), what, from), Json(answer)))
 }
 
 async fn renew(
@@ -433,7 +430,7 @@ async fn renew(
     let what = format!("the certificate of {} was renewed", peer.user);
     let about = ("CertificateRenewed", node.as_ref());
     let answer = joins.answer(certificate, false);
-    Ok((deeds::record(&joins.store, about, what, from), Json(answer)))
+    Ok((audit::record(&joins.store, about, what, from), Json(answer)))
 }
 
 /// The subject of a node's certificate.
@@ -500,7 +497,7 @@ fn malformed(error: &pki::Error) -> JoinRefusal {
     JoinRefusal::new(StatusCode::BAD_REQUEST, "BadRequest", format!("the signing request: {error}"))
 }
 
-pub(super) fn unavailable(error: impl ToString) -> JoinRefusal {
+pub(crate) fn unavailable(error: impl ToString) -> JoinRefusal {
     JoinRefusal::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", error)
 }
 

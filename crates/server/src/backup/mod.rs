@@ -4,6 +4,8 @@
 //! The file is a line with format, version and checksum, a line of JSON ([`Backup`]), and the
 //! snapshot of State, which is JSON too. Everything after the first line counts for the checksum.
 
+pub(crate) mod resume;
+
 use std::sync::Arc;
 
 use apiserver::Peer;
@@ -21,10 +23,13 @@ use sha2::{Digest, Sha256};
 use state::View;
 
 use super::{
+    audit,
+    audit::Asker,
     clock,
-    deeds::{self, Asker},
-    join::{JoinRefusal, Joins, unavailable},
-    members::administrator,
+    membership::{
+        join::{JoinRefusal, Joins, unavailable},
+        members::administrator,
+    },
 };
 
 /// The path on which an administrator gets a backup.
@@ -143,7 +148,7 @@ pub(super) async fn answer(
     let bytes = tokio::task::spawn_blocking(move || backup.encode()).await;
     let bytes = bytes.map_err(unavailable)?.map_err(unavailable)?;
     let what = format!("{} took a backup with the keys of the cluster", peer.user);
-    let done = deeds::record(&joins.store, ("BackupMade", None), what, from);
+    let done = audit::record(&joins.store, ("BackupMade", None), what, from);
     let media = HeaderValue::from_static("application/octet-stream");
     Ok((done, [(header::CONTENT_TYPE, media)], bytes).into_response())
 }

@@ -18,7 +18,7 @@ use model::{Key, Object};
 use state::{Command, Expect, NewEvent, Op, View};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
-use super::{clock, webhooks::Caller};
+use crate::{clock, webhooks::Caller};
 
 /// Most plans that wait for webhooks at once; further plans are dropped and made again later.
 const OPEN_MAX: usize = 256;
@@ -27,7 +27,7 @@ const OPEN_MAX: usize = 256;
 type PlanKey = (&'static str, Key);
 
 /// The plans that wait for webhooks.
-pub(super) struct Reviews {
+pub(crate) struct Reviews {
     caller: Caller,
     open: BTreeSet<PlanKey>,
     answered: Vec<Proposal>,
@@ -36,14 +36,14 @@ pub(super) struct Reviews {
 }
 
 impl Reviews {
-    pub(super) fn new(caller: Caller) -> Self {
+    pub(crate) fn new(caller: Caller) -> Self {
         let (sender, answers) = mpsc::unbounded_channel();
         Self { caller, open: BTreeSet::new(), answered: Vec::new(), sender, answers }
     }
 
     /// Removes the plans with objects for webhooks from a round, and adds the plans whose answers
     /// have arrived.
-    pub(super) fn pass(
+    pub(crate) fn pass(
         &mut self,
         view: &View,
         planned: Vec<Proposal>,
@@ -73,12 +73,12 @@ impl Reviews {
     }
 
     /// Whether no plan waits for webhooks.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.open.is_empty()
     }
 
     /// Waits until webhooks have answered about a plan.
-    pub(super) async fn answer(&mut self) {
+    pub(crate) async fn answer(&mut self) {
         // The channel never closes, because `self` has a sender.
         if let Some(proposal) = self.answers.recv().await {
             self.open.remove(&(proposal.controller, proposal.key.clone()));

@@ -12,19 +12,19 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::Outcome;
 
 /// The path for proposals to the log.
-pub(super) const PATH: &str = "/mainstay/v1/propose";
+pub(crate) const PATH: &str = "/mainstay/v1/propose";
 
 /// The path for writes that become commits.
-pub(super) const COMMIT_PATH: &str = "/mainstay/v1/commit";
+pub(crate) const COMMIT_PATH: &str = "/mainstay/v1/commit";
 
 /// The path for rollbacks that people ask for.
-pub(super) const ROLLBACK_PATH: &str = "/mainstay/v1/leader-rollback";
+pub(crate) const ROLLBACK_PATH: &str = "/mainstay/v1/leader-rollback";
 
 /// The path for news: places where new commits may be.
-pub(super) const LOOK_PATH: &str = "/mainstay/v1/look";
+pub(crate) const LOOK_PATH: &str = "/mainstay/v1/look";
 
 /// The path for drafts: the changes that a write would make.
-pub(super) const DRAFT_PATH: &str = "/mainstay/v1/draft";
+pub(crate) const DRAFT_PATH: &str = "/mainstay/v1/draft";
 
 /// Seconds that a connection to the leader may take.
 const DIAL_SECONDS_MAX: u64 = 5;
@@ -42,7 +42,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The places where new commits may be; each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum News {
+pub(crate) enum News {
     /// The sources that `GitSource` objects define.
     Sources,
     /// The unmerged branches, and the sources that `GitSource` objects define.
@@ -52,7 +52,7 @@ pub(super) enum News {
 }
 
 /// Asks the leader to fetch from the remotes that may have new commits.
-pub(super) async fn ask_look(
+pub(crate) async fn ask_look(
     tls: Arc<ClientConfig>,
     leader: &Member,
     news: News,
@@ -63,7 +63,7 @@ pub(super) async fn ask_look(
 }
 
 /// Asks the leader for the draft of a commit.
-pub(super) async fn ask_draft(
+pub(crate) async fn ask_draft(
     tls: Arc<ClientConfig>,
     leader: &Member,
     request: &WriteRequest,
@@ -74,7 +74,7 @@ pub(super) async fn ask_draft(
 }
 
 /// Asks the leader to make a commit.
-pub(super) async fn ask_commit(
+pub(crate) async fn ask_commit(
     tls: Arc<ClientConfig>,
     leader: &Member,
     request: &WriteRequest,
@@ -85,7 +85,7 @@ pub(super) async fn ask_commit(
 }
 
 /// Asks the leader to preview or perform a rollback.
-pub(super) async fn ask_rollback(
+pub(crate) async fn ask_rollback(
     tls: Arc<ClientConfig>,
     leader: &Member,
     request: &RollbackRequest,
@@ -97,7 +97,7 @@ pub(super) async fn ask_rollback(
 
 /// Asks the leader to propose an entry. After the entry was sent, only an answer proves that the
 /// log does not have the entry.
-pub(super) async fn ask(
+pub(crate) async fn ask(
     tls: Arc<ClientConfig>,
     leader: &Member,
     entry: Vec<u8>,
@@ -123,7 +123,7 @@ pub(super) async fn ask(
 }
 
 /// Sends a request to another server, and reads the answer.
-pub(super) async fn exchange<T: DeserializeOwned>(
+pub(crate) async fn exchange<T: DeserializeOwned>(
     tls: Arc<ClientConfig>,
     address: &str,
     path: &str,
@@ -145,7 +145,7 @@ fn limits(answer: Duration) -> AskLimits {
 
 /// The error in an answer without outcomes, for an entry of this size. An older server answers
 /// every error with 503, whether the entry was written or not.
-pub(super) fn error_of(status: StatusCode, message: &str, bytes: usize) -> ProposeError {
+pub(crate) fn error_of(status: StatusCode, message: &str, bytes: usize) -> ProposeError {
     match status {
         StatusCode::MISDIRECTED_REQUEST => ProposeError::NotLeader { leader: None },
         StatusCode::TOO_MANY_REQUESTS => ProposeError::Busy,

@@ -18,7 +18,7 @@ const LIMITS: AskLimits = AskLimits {
 };
 
 /// The time in a `Retry-After` header, which has seconds or an HTTP date.
-pub(super) fn retry_after(value: &str, now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn retry_after(value: &str, now: Timestamp) -> Option<Timestamp> {
     if let Ok(seconds) = value.parse::<u32>() {
         return Some(now.plus_seconds(seconds.into()));
     }
@@ -27,7 +27,7 @@ pub(super) fn retry_after(value: &str, now: Timestamp) -> Option<Timestamp> {
 }
 
 /// The base URL of an ACME server's renewal information; `None` if it offers none.
-pub(super) async fn renewal_endpoint(
+pub(crate) async fn renewal_endpoint(
     client: &ExternalClient,
     directory: &str,
 ) -> anyhow::Result<Option<String>> {
@@ -36,7 +36,7 @@ pub(super) async fn renewal_endpoint(
 }
 
 /// The middle of the window in which the ACME server wants a certificate to be renewed.
-pub(super) async fn renewal_time(
+pub(crate) async fn renewal_time(
     client: &ExternalClient,
     endpoint: &str,
     id: &str,

@@ -33,7 +33,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Store, clock, driver::SharedAgents, keys::Keys, sealed::Opener};
+use super::controller_manager::SharedAgents;
+use crate::{Store, certificates::keys::Keys, clock, sealed::Opener};
 
 /// Seconds of silence after which the server closes a session. Agents send a heartbeat every few
 /// seconds.
@@ -48,16 +49,16 @@ const NO_CERTIFICATE: &str = "no certificate: run `mainstay agent join`";
 
 /// The numbers of survivors that were kept and removed since this server started.
 #[derive(Debug, Default)]
-pub(super) struct SurvivorCounts {
+pub(crate) struct SurvivorCounts {
     /// Survivors that continue to run.
-    pub(super) kept: AtomicU64,
+    pub(crate) kept: AtomicU64,
     /// Survivors that their node removes.
-    pub(super) let_go: AtomicU64,
+    pub(crate) let_go: AtomicU64,
 }
 
 /// Serves the sessions of all agents.
 #[derive(Clone)]
-pub(super) struct Dispatch {
+pub(crate) struct Dispatch {
     store: Store,
     agents: SharedAgents,
     /// Seconds for which an earlier cluster's nodes are awaited.
@@ -90,7 +91,7 @@ impl Drop for Registration<'_> {
 
 /// The reason why a session ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     /// The stream failed.
     #[error("stream")]
     Io(#[from] std::io::Error),
@@ -110,13 +111,13 @@ pub(super) enum Error {
 
 impl Dispatch {
     /// The reports of agents that are not in the log.
-    pub(super) fn reports(&self) -> watch::Receiver<Agents> {
+    pub(crate) fn reports(&self) -> watch::Receiver<Agents> {
         self.agents.subscribe()
     }
 
     /// A dispatcher that writes to `agents` what the log does not hold. The nodes of an earlier
     /// cluster are awaited for `return_seconds`.
-    pub(super) fn new(
+    pub(crate) fn new(
         store: Store,
         (agents, return_seconds): (SharedAgents, i64),
         (opener, keys): (Opener, watch::Receiver<Arc<Keys>>),
@@ -140,7 +141,7 @@ impl Dispatch {
 
     /// The metrics of awaited nodes, and of survivors that were kept, were removed, or are
     /// undecided.
-    pub(super) fn samples(&self) -> Vec<Sample> {
+    pub(crate) fn samples(&self) -> Vec<Sample> {
         let view = self.store.view();
         let waiting = self.agents.borrow().survivors().waiting(&view);
         let sample = |name, labels: &[&str], n| Sample::new(name, labels, n);
@@ -154,18 +155,18 @@ impl Dispatch {
     }
 
     /// The number of agents with a session on this server.
-    pub(super) fn sessions(&self) -> usize {
+    pub(crate) fn sessions(&self) -> usize {
         self.current.borrow().len()
     }
 
     /// Whether the agent of a node has a session on this server.
-    pub(super) fn talks(&self, node: &NodeName) -> bool {
+    pub(crate) fn talks(&self, node: &NodeName) -> bool {
         self.current.borrow().contains_key(node)
     }
 
     /// The hashes of the CAs that a node accepts; the one that signed the node's certificate comes
     /// first. Empty when this server has had no session with the node.
-    pub(super) fn shown_roots(&self, node: &NodeName) -> Vec<String> {
+    pub(crate) fn shown_roots(&self, node: &NodeName) -> Vec<String> {
         let all = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(node).cloned().unwrap_or_default()
     }
@@ -189,7 +190,7 @@ impl Dispatch {
 
     /// Serves one session until it ends. `peer` is the identity of the TLS certificate, `roots` are
     /// the CAs that the node accepts.
-    pub(super) async fn serve<S>(
+    pub(crate) async fn serve<S>(
         &self,
         stream: S,
         peer: Option<Identity>,

@@ -38,9 +38,12 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Store, dispatch::Dispatch, keys::Keys, machine::StateMachine, request_body::RequestBody,
-    rotation::Latecomers, stalled::Moving,
+use super::{request_body::RequestBody, stalled::Moving};
+use crate::{
+    Store,
+    certificates::{keys::Keys, rotation::Latecomers},
+    leader_tasks::dispatch::Dispatch,
+    state_machine::StateMachine,
 };
 
 /// Seconds that a peer may take for its handshake. Until then an unauthenticated peer costs one
@@ -72,18 +75,18 @@ const STALL_SECONDS_MAX: u64 = 60;
 
 /// The parts that serve the connections.
 #[derive(Clone)]
-pub(super) struct Services {
-    pub(super) store: Store,
-    pub(super) http: Front,
-    pub(super) agents: Dispatch,
-    pub(super) servers: raft::Node<StateMachine>,
-    pub(super) keys: watch::Receiver<Arc<Keys>>,
-    pub(super) latecomers: Latecomers,
+pub(crate) struct Services {
+    pub(crate) store: Store,
+    pub(crate) http: Front,
+    pub(crate) agents: Dispatch,
+    pub(crate) servers: raft::Node<StateMachine>,
+    pub(crate) keys: watch::Receiver<Arc<Keys>>,
+    pub(crate) latecomers: Latecomers,
 }
 
 /// Accepts connections until `stop`. A new TLS configuration (after a renewal) applies to later
 /// connections.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     tls: watch::Receiver<Arc<ServerConfig>>,
     services: Services,
@@ -203,7 +206,7 @@ async fn server(
     peer: Option<Identity>,
     from: SocketAddr,
 ) {
-    let trusted = |peer: &Identity| peer.groups.iter().any(|g| g == super::SERVERS_GROUP);
+    let trusted = |peer: &Identity| peer.groups.iter().any(|g| g == crate::SERVERS_GROUP);
     if !peer.as_ref().is_some_and(trusted) {
         return tracing::warn!(event = "log traffic refused", %from, ?peer);
     }

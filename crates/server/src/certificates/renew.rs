@@ -11,9 +11,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    clock,
-    keys::{self, KeyRecord, Keys},
+    keys,
+    keys::{KeyRecord, Keys},
 };
+use crate::clock;
 
 /// Longest time in seconds between two checks of the certificates.
 const LOOK_SECONDS_MAX: u64 = 86_400;
@@ -29,7 +30,7 @@ const NAMES: [&str; 2] = [SERVER, "admin"];
 const SERVER: &str = "server";
 
 /// The server's keys in the form that the listener and the clients use.
-pub(super) struct Keyring {
+pub(crate) struct Keyring {
     files: KeyFiles,
     /// The names and addresses for which the server's certificate must be valid.
     names: Vec<String>,
@@ -41,7 +42,7 @@ pub(super) struct Keyring {
 
 impl Keyring {
     /// Reads the keys and renews the due ones at once.
-    pub(super) fn open(files: KeyFiles, names: Vec<String>) -> Result<Self, pki::Error> {
+    pub(crate) fn open(files: KeyFiles, names: Vec<String>) -> Result<Self, pki::Error> {
         let keys = Keys::of_folder(&files)?;
         if let Err(error) = renew_due(&files, &keys, &names) {
             tracing::warn!(event = "certificate not renewed", %error);
@@ -60,28 +61,28 @@ impl Keyring {
     }
 
     /// The keys of the cluster.
-    pub(super) fn keys(&self) -> watch::Receiver<Arc<Keys>> {
+    pub(crate) fn keys(&self) -> watch::Receiver<Arc<Keys>> {
         self.keys.subscribe()
     }
 
     /// The TLS settings for incoming connections.
-    pub(super) fn listener(&self) -> watch::Receiver<Arc<ServerConfig>> {
+    pub(crate) fn listener(&self) -> watch::Receiver<Arc<ServerConfig>> {
         self.listener.subscribe()
     }
 
     /// The TLS settings for connections to other servers.
-    pub(super) fn servers(&self) -> watch::Receiver<Arc<ClientConfig>> {
+    pub(crate) fn servers(&self) -> watch::Receiver<Arc<ClientConfig>> {
         self.servers.subscribe()
     }
 
     /// The TLS settings for requests to nodes.
-    pub(super) fn agents(&self) -> watch::Receiver<Arc<ClientConfig>> {
+    pub(crate) fn agents(&self) -> watch::Receiver<Arc<ClientConfig>> {
         self.agents.subscribe()
     }
 
     /// Takes the new keys of the cluster when they are replaced, and checks the own ones daily, and
     /// earlier when one becomes due before that, until `stop`.
-    pub(super) async fn run(self, mut views: watch::Receiver<View>, stop: CancellationToken) {
+    pub(crate) async fn run(self, mut views: watch::Receiver<View>, stop: CancellationToken) {
         let mut seen = None;
         loop {
             let view = views.borrow_and_update().clone();

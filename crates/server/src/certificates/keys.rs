@@ -60,8 +60,8 @@ struct RetiredKey {
 /// The new keys, and the present step of the replacement.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct KeyRecord {
-    pub(super) rotation: Rotation,
+pub(crate) struct KeyRecord {
+    pub(crate) rotation: Rotation,
     /// The CA before, as long as servers show its certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     old: Option<PemCa>,
@@ -73,7 +73,7 @@ pub(super) struct KeyRecord {
 
 impl KeyRecord {
     /// New keys for a cluster that has `keys`.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         keys: &Keys,
         id: &str,
         keep_seconds: i64,
@@ -90,7 +90,7 @@ impl KeyRecord {
     }
 
     /// The record with another step. `signer` is the key that signed tokens until now.
-    pub(super) fn at(&self, rotation: Rotation, signer: &TokenKey) -> Self {
+    pub(crate) fn at(&self, rotation: Rotation, signer: &TokenKey) -> Self {
         let mut next = Self { rotation, ..self.clone() };
         next.retired.retain(|retired| retired.until > rotation.since);
         if (self.rotation.step, rotation.step) == (Step::Accept, Step::Renew) {
@@ -102,14 +102,14 @@ impl KeyRecord {
     }
 
     /// Reads the record in State; `None` when there is none for the owner of this CA's key.
-    pub(super) fn read(view: &View, ca: &Ca) -> Option<Self> {
+    pub(crate) fn read(view: &View, ca: &Ca) -> Option<Self> {
         let secret: &Secret = view.get(RECORD.0, RECORD.1)?;
         let sealed = secret.data.as_ref()?.get(&name(ca)?)?;
         serde_json::from_slice(&ca.open(&sealed.0)?).ok()
     }
 
     /// The command that stores the record, in place of the one with the revision `stored`.
-    pub(super) fn command(&self, stored: Option<Revision>) -> anyhow::Result<Command> {
+    pub(crate) fn command(&self, stored: Option<Revision>) -> anyhow::Result<Command> {
         let mut data = BTreeMap::new();
         let text = serde_json::to_vec(self)?;
         for ca in [self.old.as_ref(), Some(&self.new)].into_iter().flatten() {
@@ -134,7 +134,7 @@ impl KeyRecord {
 }
 
 /// The revision of the record in State.
-pub(super) fn revision(view: &View) -> Option<Revision> {
+pub(crate) fn revision(view: &View) -> Option<Revision> {
     view.object(&Key::of::<Secret>(RECORD.0, RECORD.1)).map(Object::revision)
 }
 
@@ -146,24 +146,24 @@ fn name(ca: &Ca) -> Option<String> {
 
 /// The keys of the cluster that this server uses.
 #[derive(Clone)]
-pub(super) struct Keys {
+pub(crate) struct Keys {
     /// Signs the certificates of nodes and people.
-    pub(super) ca: Ca,
+    pub(crate) ca: Ca,
     /// Signs the certificates that servers show.
-    pub(super) server_ca: Ca,
+    pub(crate) server_ca: Ca,
     /// The certificates of the accepted CAs, the one that signs first.
-    pub(super) roots: String,
+    pub(crate) roots: String,
     /// Signs tokens.
-    pub(super) token_key: TokenKey,
+    pub(crate) token_key: TokenKey,
     /// Other keys whose tokens are valid, each until a time.
     others: Vec<(TokenVerifier, Timestamp)>,
     /// The record from which these keys are.
-    pub(super) record: Option<KeyRecord>,
+    pub(crate) record: Option<KeyRecord>,
 }
 
 impl Keys {
     /// The keys in a server's folder.
-    pub(super) fn of_folder(files: &KeyFiles) -> Result<Self, pki::Error> {
+    pub(crate) fn of_folder(files: &KeyFiles) -> Result<Self, pki::Error> {
         let ca = files.ca()?;
         Ok(Self {
             server_ca: ca.clone(),
@@ -176,17 +176,17 @@ impl Keys {
     }
 
     /// Whether people with certificates of a replaced CA should get new ones.
-    pub(super) fn is_renewing(&self) -> bool {
+    pub(crate) fn is_renewing(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.rotation.step == Step::Renew)
     }
 
     /// The number of the last step that this server has done.
-    pub(super) fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.record.as_ref().map_or(0, |record| record.rotation.number)
     }
 
     /// The keys that a record asks for.
-    pub(super) fn with(&self, record: KeyRecord) -> Result<Self, pki::Error> {
+    pub(crate) fn with(&self, record: KeyRecord) -> Result<Self, pki::Error> {
         let step = record.rotation.step;
         let new = record.new.read()?;
         let old = record.old.as_ref().map(PemCa::read).transpose()?;
@@ -215,13 +215,13 @@ impl Keys {
 
     /// The certificates of the accepted CAs for a machine that joins: the one that the servers show
     /// comes first, because agents of older releases read no other.
-    pub(super) fn roots_for_joiners(&self) -> String {
+    pub(crate) fn roots_for_joiners(&self) -> String {
         with_first(self.server_ca.certificate(), &self.roots)
     }
 
     /// The certificates of the front-proxy CAs with which this server, or one that is a step ahead
     /// or behind, may sign.
-    pub(super) fn front_proxy_roots(&self) -> Result<String, pki::Error> {
+    pub(crate) fn front_proxy_roots(&self) -> Result<String, pki::Error> {
         let next = self.record.as_ref().map(|record| record.new.read()).transpose()?;
         let next = next.filter(|next| next.key() != self.server_ca.key());
         let cas = std::iter::once(&self.server_ca).chain(&next);
@@ -229,7 +229,7 @@ impl Keys {
     }
 
     /// Writes the keys into a server's folder.
-    pub(super) fn save(&self, files: &KeyFiles) -> Result<(), pki::Error> {
+    pub(crate) fn save(&self, files: &KeyFiles) -> Result<(), pki::Error> {
         files.replace_ca(&self.ca, &self.roots)?;
         if files.token_key()?.pem() != self.token_key.pem() {
             files.write_token_key(&self.token_key)?;
@@ -238,14 +238,14 @@ impl Keys {
     }
 
     /// The claims of a token that the cluster signed; `None` for every other text.
-    pub(super) fn open_token(&self, token: &str, now: Timestamp) -> Option<Vec<u8>> {
+    pub(crate) fn open_token(&self, token: &str, now: Timestamp) -> Option<Vec<u8>> {
         let others = || self.others.iter().filter(|(_, until)| *until > now);
         let opened = self.token_key.open(token);
         opened.or_else(|| others().find_map(|(key, _)| key.open(token)))
     }
 
     /// The keys that verify the cluster's tokens, as JSON Web Keys.
-    pub(super) fn public_token_keys(&self, now: Timestamp) -> Vec<Value> {
+    pub(crate) fn public_token_keys(&self, now: Timestamp) -> Vec<Value> {
         let others = self.others.iter().filter(|(_, until)| *until > now);
         let others = others.map(|(key, _)| key.public());
         std::iter::once(self.token_key.public()).chain(others).collect()

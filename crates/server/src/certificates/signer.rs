@@ -14,13 +14,14 @@ use state::{Command, View};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{Store, clock, keys::Keys};
+use super::keys::Keys;
+use crate::{Store, clock};
 
 /// Seconds until a certificate that could not be stored is tried again.
 const RETRY_SECONDS: u64 = 2;
 
 /// Signs the due requests whenever this server leads, until `stop`.
-pub(super) async fn run(store: Store, keys: watch::Receiver<Arc<Keys>>, stop: CancellationToken) {
+pub(crate) async fn run(store: Store, keys: watch::Receiver<Arc<Keys>>, stop: CancellationToken) {
     let (mut views, mut roles) = (store.views(), store.roles());
     loop {
         let view = views.borrow_and_update().clone();

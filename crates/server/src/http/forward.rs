@@ -22,11 +22,19 @@ use model::CommitId;
 use raft::{ENTRY_BYTES_MAX, ProposeError};
 use state::Entry;
 
-use super::{SERVERS_GROUP, Store, import::Importer, nudge::Nudge};
 use crate::{
-    ask_leader::{COMMIT_PATH, DRAFT_PATH, LOOK_PATH, News, PATH, ROLLBACK_PATH},
-    presence::{self, NodePages, PAGES_PATH},
-    silence::{self, SILENCE_PATH, Silence},
+    SERVERS_GROUP, Store,
+    http::leader_client::{COMMIT_PATH, DRAFT_PATH, LOOK_PATH, News, PATH, ROLLBACK_PATH},
+    import::Importer,
+    leader_tasks::{
+        presence,
+        presence::{NodePages, PAGES_PATH},
+    },
+    membership::{
+        silence,
+        silence::{SILENCE_PATH, Silence},
+    },
+    nudge::Nudge,
 };
 
 /// Most bytes of a request with news about a remote.
@@ -36,7 +44,7 @@ const LOOK_BYTES_MAX: usize = 1 << 10;
 const WISH_BYTES_MAX: usize = 8 << 20;
 
 /// The paths for entries, writes and news from other servers.
-pub(super) fn router(store: Store, importer: Arc<Importer>, nudge: Nudge) -> Router {
+pub(crate) fn router(store: Store, importer: Arc<Importer>, nudge: Nudge) -> Router {
     let entries = Router::new()
         .route(PATH, post(take))
         .route(SILENCE_PATH, post(silence))
@@ -56,7 +64,7 @@ pub(super) fn router(store: Store, importer: Arc<Importer>, nudge: Nudge) -> Rou
 }
 
 /// The path on which other servers read the pages of this server's machine.
-pub(super) fn pages(pages: NodePages) -> Router {
+pub(crate) fn pages(pages: NodePages) -> Router {
     let path = format!("{PAGES_PATH}/{{*page}}");
     Router::new().route(&path, get(page)).with_state(pages)
 }
@@ -86,7 +94,7 @@ async fn take(
     Ok(Json(outcomes).into_response())
 }
 
-/// The answer for an entry that failed; [`ask`](crate::ask_leader::ask) reads it.
+/// The answer for an entry that failed; [`ask`](crate::http::leader_client::ask) reads it.
 fn refusal(error: &ProposeError) -> Failure {
     let (code, reason) = match error {
         ProposeError::NotLeader { .. } => (StatusCode::MISDIRECTED_REQUEST, "NotLeader"),
@@ -113,7 +121,7 @@ async fn silence(
 }
 
 /// Refuses callers that are not servers.
-pub(super) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
+pub(crate) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
     let trusted = |peer: &Extension<Peer>| peer.groups.iter().any(|g| g == SERVERS_GROUP);
     match peer.is_some_and(trusted) {
         true => Ok(()),
@@ -166,7 +174,7 @@ async fn draft(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ask_leader::error_of;
+    use crate::http::leader_client::error_of;
 
     /// Must not happen: a follower reports "not written" for an entry that may have been written.
     #[test]

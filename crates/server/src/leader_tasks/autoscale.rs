@@ -24,7 +24,7 @@ use serde_json::Value;
 use state::{Outcome, View};
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, Store, backend::Backend, clock};
+use crate::{Error, Store, backend::Backend, clock};
 
 /// The limits for one answer of Prometheus: the metrics of a thousand pods have some 100 KiB.
 const LIMITS: AskLimits =
@@ -35,7 +35,7 @@ const TOGETHER: usize = 8;
 
 /// The Prometheus with the metrics that the cluster does not measure itself.
 #[derive(Clone, Debug)]
-pub(super) struct Prometheus {
+pub(crate) struct Prometheus {
     /// `10.0.0.5:9090`
     address: String,
     /// The part of the URL's path before `/api/v1/query`.
@@ -44,7 +44,7 @@ pub(super) struct Prometheus {
 
 impl Prometheus {
     /// Reads the URL of a Prometheus, without connecting to it.
-    pub(super) fn new(url: &str) -> Result<Self, Error> {
+    pub(crate) fn new(url: &str) -> Result<Self, Error> {
         let wrong = |why: &str| Error::Config(format!("autoscaling.prometheus: {url:?}: {why}"));
         let uri: Uri = url.parse().map_err(|_| wrong("this is not a URL"))?;
         let host = uri.host().filter(|host| !host.is_empty());
@@ -130,7 +130,7 @@ fn read_adapter(body: &[u8]) -> Option<Vec<Series>> {
 
 /// Checks the autoscalers every [`autoscaler::PERIOD_SECONDS`], until `stop`; a new or changed
 /// autoscaler is checked at once.
-pub(super) async fn run(
+pub(crate) async fn run(
     store: Store,
     backend: Arc<Backend>,
     prometheus: Option<Prometheus>,

@@ -11,22 +11,20 @@ use raft::{Member, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{
-    SERVERS_GROUP, Store,
-    ask_leader::exchange,
-    deeds::{self, Asker},
-    join::{JoinRefusal, Joins},
+use super::join::{JoinRefusal, Joins};
+use crate::{
+    SERVERS_GROUP, Store, audit, audit::Asker, http::leader_client::exchange,
+    membership::silence::printed_member,
 };
-use crate::silence::printed_member;
 
 /// The path on which a server asks to become a member.
-pub(super) const PATH: &str = "/mainstay/v1/members";
+pub(crate) const PATH: &str = "/mainstay/v1/members";
 
 /// The path on which a member tells its new address.
-pub(super) const MOVE_PATH: &str = "/mainstay/v1/members/move";
+pub(crate) const MOVE_PATH: &str = "/mainstay/v1/members/move";
 
 /// The path on which an administrator removes a server.
-pub(super) const REMOVE_PATH: &str = "/mainstay/v1/members/remove";
+pub(crate) const REMOVE_PATH: &str = "/mainstay/v1/members/remove";
 
 /// Time of silence, a few heartbeats, after which a server does not count towards a majority.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
@@ -173,7 +171,7 @@ impl Servers {
 }
 
 /// The caller, if it is an administrator.
-pub(super) fn administrator(peer: Option<Extension<Peer>>) -> Result<Peer, JoinRefusal> {
+pub(crate) fn administrator(peer: Option<Extension<Peer>>) -> Result<Peer, JoinRefusal> {
     let is_one = |p: &Peer| p.groups.iter().any(|g| g == "system:masters");
     let found = peer.map(|Extension(peer)| peer).filter(is_one);
     found.ok_or_else(|| JoinRefusal::forbidden("only an administrator may do this"))
@@ -187,7 +185,7 @@ fn only_servers(peer: Option<Extension<Peer>>) -> Result<(), JoinRefusal> {
     }
 }
 
-pub(super) async fn add(
+pub(crate) async fn add(
     State(joins): State<Arc<Joins>>,
     peer: Option<Extension<Peer>>,
     from: Asker,
@@ -204,7 +202,7 @@ pub(super) async fn add(
         replacing.unwrap_or_default()
     );
     let members = joins.store.members().into_iter().map(|m| m.address).collect();
-    Ok((deeds::record(&joins.store, ("ServerAdded", None), what, from), Json(members)))
+    Ok((audit::record(&joins.store, ("ServerAdded", None), what, from), Json(members)))
 }
 
 /// The member that a new server replaces; waits until that member counts as gone.
@@ -222,7 +220,7 @@ async fn replaced(store: &Store, request: &MemberRequest) -> Result<Option<Membe
     }
 }
 
-pub(super) async fn relocate(
+pub(crate) async fn relocate(
     State(joins): State<Arc<Joins>>,
     peer: Option<Extension<Peer>>,
     from: Asker,
@@ -235,12 +233,12 @@ pub(super) async fn relocate(
     servers.may_move(id, &address).map_err(conflict)?;
     joins.store.node().set_address(id, &address).await?;
     let what = format!("server {id:016x} is at {address} now");
-    Ok((deeds::record(&joins.store, ("ServerMoved", None), what, from), Json(())))
+    Ok((audit::record(&joins.store, ("ServerMoved", None), what, from), Json(())))
 }
 
 /// Tells the leader this server's address, until the log has no other one for it. No leader reaches
 /// this server before, so it asks each member.
-pub(super) async fn tell_address(store: Store, address: SocketAddr) {
+pub(crate) async fn tell_address(store: Store, address: SocketAddr) {
     let request = MemberRequest { id: store.id(), address, replaces: None };
     let body = serde_json::to_vec(&request).expect("an id and an address are JSON");
     let (own, mut refusals) = (address.to_string(), BTreeSet::new());
@@ -264,7 +262,7 @@ pub(super) async fn tell_address(store: Store, address: SocketAddr) {
     }
 }
 
-pub(super) async fn remove(
+pub(crate) async fn remove(
     State(joins): State<Arc<Joins>>,
     peer: Option<Extension<Peer>>,
     from: Asker,
@@ -278,7 +276,7 @@ pub(super) async fn remove(
     joins.store.node().remove(member.id).await?;
     let what = format!("{} took server {:016x} at {} out", peer.user, member.id, member.address);
     let gone = printed_member(member, None);
-    Ok((deeds::record(&joins.store, ("ServerRemoved", None), what, from), Json(gone)))
+    Ok((audit::record(&joins.store, ("ServerRemoved", None), what, from), Json(gone)))
 }
 
 #[cfg(test)]

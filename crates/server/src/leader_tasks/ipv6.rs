@@ -6,14 +6,14 @@ use std::time::Duration;
 use state::{ClusterConfig, Command, Ipv6Ranges, View};
 use tokio_util::sync::CancellationToken;
 
-use super::Store;
+use crate::Store;
 
 /// The time between two attempts: the cluster may have no leader yet, or one that is older than
 /// these ranges.
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Proposes the ranges until the cluster has some.
-pub(super) async fn run(store: Store, wanted: Ipv6Ranges, stop: CancellationToken) {
+pub(crate) async fn run(store: Store, wanted: Ipv6Ranges, stop: CancellationToken) {
     while store.view().config().is_none_or(|config| config.ipv6.is_none()) {
         if let Some(command) = due(&store.view(), wanted)
             && let Err(error) = store.forward(vec![command]).await

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 /// Passes all bytes through; a write fails when there was no room for it during `limit`.
-pub(super) struct Moving<T> {
+pub(crate) struct Moving<T> {
     io: T,
     limit: Duration,
     /// The timer of a write that waits.
@@ -22,7 +22,7 @@ pub(super) struct Moving<T> {
 
 impl<T> Moving<T> {
     /// Adds the limit to `io`.
-    pub(super) fn new(io: T, limit: Duration) -> Self {
+    pub(crate) fn new(io: T, limit: Duration) -> Self {
         Self { io, limit, stalled: None }
     }
 

@@ -17,7 +17,8 @@ use state::View;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{Store, clock, keys::Keys, reviews::Reviews, webhooks::Caller};
+use super::reviews::Reviews;
+use crate::{Store, certificates::keys::Keys, clock, webhooks::Caller};
 
 /// The time between two checks of the list of servers, and so the longest delay until pods know a
 /// new server.
@@ -31,11 +32,11 @@ const CLOCKS_EVERY: Duration = Duration::from_secs(10);
 const LEAD_AGAIN: Duration = Duration::from_secs(1);
 
 /// The reports of agents that are not in the log; the sessions and the driver write them.
-pub(super) type SharedAgents = Arc<watch::Sender<Agents>>;
+pub(crate) type SharedAgents = Arc<watch::Sender<Agents>>;
 
 /// The counts of the driver, for metrics.
 #[derive(Debug, Default)]
-pub(super) struct DriverStats {
+pub(crate) struct DriverStats {
     /// The number of rounds that proposed commands.
     pub rounds: AtomicU64,
     /// The duration of the last round in microseconds, for planning and proposing.
@@ -48,7 +49,7 @@ pub(super) struct DriverStats {
 
 /// Runs the controllers while this server leads, until `stop`. `address` is where other servers
 /// reach this one.
-pub(super) async fn run(
+pub(crate) async fn run(
     store: Store,
     agents: SharedAgents,
     (config, address): (DriverConfig, SocketAddr),

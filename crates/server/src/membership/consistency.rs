@@ -7,14 +7,14 @@ use raft::{Divergence, Member, Node};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::machine::StateMachine;
+use crate::state_machine::StateMachine;
 
 /// Time between two comparisons, each of which is a few small messages.
 const EVERY: Duration = Duration::from_secs(30);
 
 /// Compares this server's State with the States of the others, until `stop` or until this server
 /// must stop serving; sends the reason in that case.
-pub(super) async fn run(
+pub(crate) async fn run(
     node: Node<StateMachine>,
     tell: watch::Sender<Option<String>>,
     stop: CancellationToken,

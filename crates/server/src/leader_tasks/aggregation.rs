@@ -28,7 +28,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Store, clock, extension_client::ExtensionClient};
+use crate::{Store, clock, extension_client::ExtensionClient};
 
 /// The time between two comparisons with State, so that a busy cluster does not cause one for each
 /// write.
@@ -45,7 +45,7 @@ const ATTEMPTS: usize = 3;
 const DELETED_NAMESPACES_MAX: usize = 1000;
 
 /// Does all of this until `stop`.
-pub(super) async fn run(
+pub(crate) async fn run(
     client: ExtensionClient,
     catalog: watch::Sender<Arc<Catalog>>,
     stop: CancellationToken,

@@ -12,10 +12,10 @@ use model::RequestId;
 use raft::{Node, TcpDial};
 use state::View;
 
-use super::{Error, clock, machine::StateMachine, raft_config};
+use crate::{Error, clock, raft_config, state_machine::StateMachine};
 
 /// The folder of a server's log.
-pub(super) const LOG: &str = "log";
+pub(crate) const LOG: &str = "log";
 
 /// The folder in which the new log is written.
 const NEW_LOG: &str = "log.new";
@@ -48,7 +48,7 @@ pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error>
     let strict = ServerConfig { accept_loss: false, ..config.clone() };
     let open = async |config: &ServerConfig| {
         let (machine, views) = StateMachine::new();
-        let config = raft_config(dir, config, super::advertised(config, config.listen));
+        let config = raft_config(dir, config, crate::advertised(config, config.listen));
         let node = Node::start(config, machine, Arc::new(TcpDial)).await?;
         Ok::<_, raft::Error>((node, views))
     };
@@ -73,7 +73,7 @@ pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error>
 }
 
 /// Puts a new log in its place after an interruption between the two moves of [`put_new`].
-pub(super) fn finish(dir: &Path) -> Result<(), Error> {
+pub(crate) fn finish(dir: &Path) -> Result<(), Error> {
     match dir.join(LOG).exists() || !dir.join(NEW_LOG).exists() {
         true => Ok(()),
         false => put_new(dir),
@@ -92,7 +92,7 @@ async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(),
     if new.exists() {
         fs::remove_dir_all(&new).map_err(|e| moving(&new, e))?;
     }
-    let address = super::advertised(config, config.listen);
+    let address = crate::advertised(config, config.listen);
     // No entry that the snapshot covers may stay: a server that joins would apply those to an empty
     // State, and never get the snapshot.
     let raft_config =

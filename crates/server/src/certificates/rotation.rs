@@ -27,14 +27,19 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    SERVERS_GROUP, Store,
-    ask_leader::exchange,
+    keys,
+    keys::{KeyRecord, Keys},
+};
+use crate::{
+    SERVERS_GROUP, Store, audit,
+    audit::Asker,
     clock,
-    deeds::{self, Asker},
-    dispatch::Dispatch,
-    join::{JoinRefusal, unavailable},
-    keys::{self, KeyRecord, Keys},
-    members::administrator,
+    http::leader_client::exchange,
+    leader_tasks::dispatch::Dispatch,
+    membership::{
+        join::{JoinRefusal, unavailable},
+        members::administrator,
+    },
 };
 
 /// The path on which administrators read how far a replacement is, and change it.
@@ -82,21 +87,21 @@ pub enum KeysRequest {
 
 /// Replaces the keys of the cluster.
 #[derive(Clone)]
-pub(super) struct Rotations {
-    pub(super) store: Store,
-    pub(super) agents: Dispatch,
-    pub(super) keys: watch::Receiver<Arc<Keys>>,
-    pub(super) latecomers: Latecomers,
+pub(crate) struct Rotations {
+    pub(crate) store: Store,
+    pub(crate) agents: Dispatch,
+    pub(crate) keys: watch::Receiver<Arc<Keys>>,
+    pub(crate) latecomers: Latecomers,
 }
 
 /// People who came to this server with a certificate of a replaced CA, each with the last time.
 #[derive(Clone, Default)]
-pub(super) struct Latecomers(Arc<Mutex<BTreeMap<String, Timestamp>>>);
+pub(crate) struct Latecomers(Arc<Mutex<BTreeMap<String, Timestamp>>>);
 
 impl Latecomers {
     /// Notes a peer, if it is a person with an old certificate. Machines renew theirs by
     /// themselves.
-    pub(super) fn note(&self, peer: &Identity, keys: &Keys) {
+    pub(crate) fn note(&self, peer: &Identity, keys: &Keys) {
         let is_machine = |group: &String| ["system:nodes", SERVERS_GROUP].contains(&group.as_str());
         let is_renewed = || keys.ca.name().is_ok_and(|name| name == peer.issuer);
         if !keys.is_renewing() || peer.groups.iter().any(is_machine) || is_renewed() {
@@ -125,7 +130,7 @@ struct ServerKeys {
 }
 
 /// The routes; to be merged into the API's.
-pub(super) fn router(rotations: Rotations) -> Router {
+pub(crate) fn router(rotations: Rotations) -> Router {
     Router::new()
         .route(PATH, get(read).post(change))
         .route(SERVER_PATH, post(server_keys))
@@ -136,7 +141,7 @@ pub(super) fn router(rotations: Rotations) -> Router {
 
 impl Rotations {
     /// Begins the due steps while this server leads, until `stop`.
-    pub(super) async fn run(mut self, stop: CancellationToken) {
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut roles = self.store.roles();
         loop {
             let is_open = self.is_open();
@@ -376,7 +381,7 @@ async fn change(
         tracing::warn!(event = "keys not taken yet", number);
     }
     let what = format!("{} {what}", peer.user);
-    let deed = deeds::record(&rotations.store, ("KeysReplaced", None), what, from);
+    let deed = audit::record(&rotations.store, ("KeysReplaced", None), what, from);
     Ok((deed, Json(rotations.report().await)))
 }
 

@@ -16,7 +16,7 @@ use hyper_util::service::TowerToHyperService;
 use state::Command;
 use tokio_util::sync::CancellationToken;
 
-use super::{Store, clock};
+use crate::{Store, clock};
 
 /// The time between two checks. The server writes its node again after an agent has registered
 /// again or a user has deleted the node.
@@ -26,14 +26,14 @@ const LOOK: Duration = Duration::from_secs(5);
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// The path below which other servers read the pages of this server's machine.
-pub(super) const PAGES_PATH: &str = "/mainstay/v1/node";
+pub(crate) const PAGES_PATH: &str = "/mainstay/v1/node";
 
 /// The pages that a kubelet would serve for this machine, and the logs of this process, at the same
 /// paths as on an agent; empty while the server starts.
-pub(super) type NodePages = Arc<OnceLock<Router>>;
+pub(crate) type NodePages = Arc<OnceLock<Router>>;
 
 /// Answers with one of the pages.
-pub(super) async fn page(pages: &NodePages, request: Request) -> Result<Response, Failure> {
+pub(crate) async fn page(pages: &NodePages, request: Request) -> Result<Response, Failure> {
     let router = pages.get().cloned();
     let router = router.ok_or_else(|| Failure::unavailable("the server is starting"))?;
     match TowerToHyperService::new(router).call(request).await {
@@ -43,7 +43,7 @@ pub(super) async fn page(pages: &NodePages, request: Request) -> Result<Response
 }
 
 /// Maintains the node of this server until `stop`.
-pub(super) async fn run(store: Store, machine: ServerMachine, stop: CancellationToken) {
+pub(crate) async fn run(store: Store, machine: ServerMachine, stop: CancellationToken) {
     let mut is_warned = false;
     loop {
         let commands = due(&store, &machine, &mut is_warned);

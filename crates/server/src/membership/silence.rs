@@ -10,10 +10,10 @@ use raft::Member;
 use report::LogFacts;
 use tokio::time::Instant;
 
-use crate::{Store, ask_leader::exchange};
+use crate::{Store, http::leader_client::exchange};
 
 /// The path at which followers ask the leader which servers answer.
-pub(super) const SILENCE_PATH: &str = "/mainstay/v1/members/silence";
+pub(crate) const SILENCE_PATH: &str = "/mainstay/v1/members/silence";
 
 /// Time that the leader may take for that answer.
 const SILENCE_ASK_MAX: Duration = Duration::from_secs(2);
@@ -23,10 +23,10 @@ const SILENCE_ASK_MAX: Duration = Duration::from_secs(2);
 const SILENCE_FRESH: Duration = Duration::from_secs(1);
 
 /// Milliseconds since the last answer of each server, by the server's id.
-pub(super) type Silence = BTreeMap<String, u64>;
+pub(crate) type Silence = BTreeMap<String, u64>;
 
 /// The time since the last answer of each server; `None` unless this server leads.
-pub(super) fn silence(store: &Store) -> Option<Silence> {
+pub(crate) fn silence(store: &Store) -> Option<Silence> {
     let milliseconds = |ago: Duration| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
     let all = store.node().silence()?.into_iter();
     Some(all.map(|(id, ago)| (format!("{id:016x}"), milliseconds(ago))).collect())
@@ -34,7 +34,7 @@ pub(super) fn silence(store: &Store) -> Option<Silence> {
 
 /// The leader's last answer; empty when the leader gave none.
 #[derive(Default)]
-pub(super) struct LeaderSilence(tokio::sync::Mutex<Option<(Instant, Option<Silence>)>>);
+pub(crate) struct LeaderSilence(tokio::sync::Mutex<Option<(Instant, Option<Silence>)>>);
 
 impl LeaderSilence {
     async fn get(&self, store: &Store, leader: &Member) -> Option<Silence> {
@@ -54,7 +54,7 @@ impl LeaderSilence {
 
 /// Adds to the status of the log which servers answer the leader; adds nothing when no leader
 /// answers.
-pub(super) async fn with_silence(
+pub(crate) async fn with_silence(
     store: &Store,
     last: &LeaderSilence,
     mut facts: LogFacts,
@@ -77,11 +77,11 @@ pub(super) async fn with_silence(
 
 /// The ids of the servers that could not store entries when they were last asked.
 #[derive(Default)]
-pub(super) struct ImpairedServers(tokio::sync::Mutex<Option<(Instant, BTreeSet<String>)>>);
+pub(crate) struct ImpairedServers(tokio::sync::Mutex<Option<(Instant, BTreeSet<String>)>>);
 
 impl ImpairedServers {
     /// Marks the servers that answer but cannot store entries, and counts them as lost.
-    pub(super) async fn mark(&self, store: &Store, mut facts: LogFacts) -> LogFacts {
+    pub(crate) async fn mark(&self, store: &Store, mut facts: LogFacts) -> LogFacts {
         // The lock is held during the requests: callers that come meanwhile get the same answers.
         let mut last = self.0.lock().await;
         if last.as_ref().is_none_or(|(at, _)| at.elapsed() >= SILENCE_FRESH) {
@@ -107,7 +107,7 @@ impl ImpairedServers {
 }
 
 /// A member in the form for output.
-pub(super) fn printed_member(member: &Member, silent: Option<Duration>) -> report::Member {
+pub(crate) fn printed_member(member: &Member, silent: Option<Duration>) -> report::Member {
     report::Member {
         id: format!("{:016x}", member.id),
         address: member.address.clone(),
@@ -118,7 +118,7 @@ pub(super) fn printed_member(member: &Member, silent: Option<Duration>) -> repor
 }
 
 /// The number of further servers that may be lost; `None` unless this server leads.
-pub(super) fn losses_tolerated(store: &Store) -> Option<u64> {
+pub(crate) fn losses_tolerated(store: &Store) -> Option<u64> {
     let silence = store.node().silence()?;
     let ago = |m: &Member| Some(silence.get(&m.id).copied().unwrap_or_default());
     let members: Vec<_> = store.members().iter().map(|m| printed_member(m, ago(m))).collect();

@@ -27,7 +27,8 @@ use state::Command;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, Store, acme_timing, clock, dispatch::Dispatch, receivers::is_this_machine};
+use super::{acme_timing, dispatch::Dispatch};
+use crate::{Error, Store, clock, notifications::is_this_machine};
 
 /// The longest time for one answer of the ACME server.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -52,7 +53,7 @@ const RENEWAL_CHECK_SECONDS: i64 = 6 * 3600;
 const UNKNOWN_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
 /// An ACME server, and the data for the cluster's account there.
-pub(super) struct Acme {
+pub(crate) struct Acme {
     directory: String,
     contact: Option<String>,
     external: Option<(String, Vec<u8>)>,
@@ -92,7 +93,7 @@ impl HttpClient for Http {
 
 impl Acme {
     /// Reads the configuration, without contacting the ACME server. `None` without a directory.
-    pub(super) fn new(config: &AcmeConfig) -> Result<Option<Self>, Error> {
+    pub(crate) fn new(config: &AcmeConfig) -> Result<Option<Self>, Error> {
         let wrong = |what: &str| Error::Config(format!("acme.{what}"));
         let Some(directory) = config.directory.clone() else { return Ok(None) };
         let url: Uri = directory.parse().map_err(|_| wrong("directory: this is not a URL"))?;
@@ -107,7 +108,7 @@ impl Acme {
             return Err(wrong(text));
         }
         let external = config.external_account.as_ref().map(|account| {
-            let text = super::read("acme.externalAccount.keyFile", &account.key_file)?;
+            let text = crate::read("acme.externalAccount.keyFile", &account.key_file)?;
             let key = URL_SAFE_NO_PAD.decode(text.trim().trim_end_matches('='));
             let key = key.map_err(|_| wrong("externalAccount.keyFile: this is not base64url"))?;
             Ok::<_, Error>((account.id.clone(), key))
@@ -128,7 +129,7 @@ impl Acme {
     }
 
     /// Orders the certificates that are due, until `stop`.
-    pub(super) async fn run(self, store: Store, agents: Dispatch, stop: CancellationToken) {
+    pub(crate) async fn run(self, store: Store, agents: Dispatch, stop: CancellationToken) {
         let (mut views, mut roles) = (store.views(), store.roles());
         let mut check_renewals_at = Timestamp(0);
         loop {

@@ -23,10 +23,10 @@ const REST_BYTES_MAX: usize = 1 << 20;
 const REST_MAX: Duration = Duration::from_secs(5);
 
 /// A body that is read to its end even when it is dropped; `None` after its end.
-pub(super) struct RequestBody(Option<Incoming>);
+pub(crate) struct RequestBody(Option<Incoming>);
 
 impl RequestBody {
-    pub(super) fn new(body: Incoming) -> Self {
+    pub(crate) fn new(body: Incoming) -> Self {
         Self(Some(body))
     }
 }

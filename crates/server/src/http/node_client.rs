@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 const NODE_SECONDS_MAX: u64 = 15;
 
 /// Sends a request to a node's agent and returns the agent's answer.
-pub(super) async fn ask_node(
+pub(crate) async fn ask_node(
     view: &View,
     tls: Arc<ClientConfig>,
     node: NodeName,
@@ -31,7 +31,7 @@ pub(super) async fn ask_node(
 }
 
 /// Sends a request to a process of a node, and gives up after [`NODE_SECONDS_MAX`].
-pub(super) async fn ask_in_time(
+pub(crate) async fn ask_in_time(
     tls: Arc<ClientConfig>,
     node: &NodeName,
     address: SocketAddr,
