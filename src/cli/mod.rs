@@ -4,63 +4,13 @@
 //! In: the command line. Out: data on stdout, messages on stderr, and an exit code: 0 done, 1
 //! negative result, 2 wrong use or configuration, 3 internal or network failure. `main.rs` calls
 //! [`main`]. Never here: logic that needs a test; the text that a verb prints is a pure function in
-//! [`text`].
+//! [`output::text`].
 
-mod access;
-mod address;
-mod adopt;
-mod agent;
-mod agent_metrics;
-mod agent_pages;
-mod approve;
-mod background;
-mod backup;
-mod bootstrap;
-mod check;
 mod client;
-mod cluster;
-mod dev;
-mod diff;
-mod docker_wait;
+pub(crate) mod commands;
+pub(crate) mod daemon;
 mod error;
-mod events;
-mod freeze;
-mod generate;
-mod history;
-mod joining;
-mod keys;
-mod kubeconfig;
-mod log;
-mod log_file;
-mod login;
-mod logs;
-mod machine;
-mod members;
 mod output;
-mod part_logs;
-mod plan;
-mod progress;
-mod promote;
-mod pulls;
-mod rebalance;
-mod receive;
-mod reference;
-mod renewal;
-mod rollback;
-mod seal;
-mod server;
-mod server_pages;
-mod sim;
-mod status;
-mod text;
-mod token;
-mod top;
-mod tree;
-mod ui;
-mod vet;
-mod volume;
-mod wait;
-mod why;
 
 use std::{
     path::{Path, PathBuf},
@@ -83,46 +33,46 @@ struct Cli {
 /// The verbs. Those that run a cluster (dev, server, agent, init, join) come first.
 #[derive(Subcommand, Debug)]
 enum Verb {
-    Dev(dev::Verb),
-    Init(cluster::Init),
-    Bootstrap(bootstrap::Verb),
-    Server(server::Verb),
-    Agent(agent::Verb),
-    Token(token::Verb),
-    Keys(keys::Verb),
-    Kubeconfig(kubeconfig::Verb),
-    Backup(backup::Verb),
-    Restore(backup::Restore),
-    Status(status::Verb),
-    Plan(plan::Verb),
-    Diff(diff::Verb),
-    Adopt(adopt::Verb),
-    History(history::Verb),
-    Why(why::Verb),
-    Tree(tree::Verb),
-    Wait(wait::Verb),
-    Promote(promote::Verb),
-    Rollback(rollback::Verb),
-    Approve(approve::Verb),
-    Freeze(freeze::Verb),
-    Thaw(freeze::Thaw),
-    Seal(seal::Verb),
-    Logs(logs::Verb),
-    Volume(volume::Verb),
-    Rebalance(rebalance::Verb),
-    Events(events::Verb),
-    Top(top::Verb),
-    Ui(ui::Verb),
-    Vet(vet::Verb),
-    Check(check::Verb),
-    Receive(receive::Verb),
-    Generate(generate::Verb),
-    Sim(sim::Verb),
+    Dev(commands::dev::Verb),
+    Init(commands::init::Init),
+    Bootstrap(commands::bootstrap::Verb),
+    Server(commands::server::Verb),
+    Agent(commands::agent::Verb),
+    Token(commands::token::Verb),
+    Keys(commands::keys::Verb),
+    Kubeconfig(commands::kubeconfig::Verb),
+    Backup(commands::backup::Verb),
+    Restore(commands::backup::Restore),
+    Status(commands::status::Verb),
+    Plan(commands::plan::Verb),
+    Diff(commands::diff::Verb),
+    Adopt(commands::adopt::Verb),
+    History(commands::history::Verb),
+    Why(commands::why::Verb),
+    Tree(commands::tree::Verb),
+    Wait(commands::wait::Verb),
+    Promote(commands::promote::Verb),
+    Rollback(commands::rollback::Verb),
+    Approve(commands::approve::Verb),
+    Freeze(commands::freeze::Verb),
+    Thaw(commands::freeze::Thaw),
+    Seal(commands::seal::Verb),
+    Logs(commands::logs::Verb),
+    Volume(commands::volume::Verb),
+    Rebalance(commands::rebalance::Verb),
+    Events(commands::events::Verb),
+    Top(commands::top::Verb),
+    Ui(commands::ui::Verb),
+    Vet(commands::vet::Verb),
+    Check(commands::check::Verb),
+    Receive(commands::receive::Verb),
+    Generate(commands::generate::Verb),
+    Sim(commands::sim::Verb),
 }
 
 /// The options of all verbs that ask a cluster.
 #[derive(Args, Clone, Debug)]
-struct Common {
+pub(crate) struct Common {
     /// Folder of the cluster (endpoints.json and pki); ~/.mainstay when absent
     #[arg(long, env = "MAINSTAY_DIR", global = true)]
     dir: Option<PathBuf>,
@@ -156,16 +106,16 @@ pub fn main() -> ExitCode {
 
 fn run(verb: Verb) -> Result<(), Error> {
     match verb {
-        Verb::Dev(verb) => dev::run(&verb),
-        Verb::Init(verb) => cluster::init(&verb),
-        Verb::Bootstrap(verb) => bootstrap::run(&verb),
-        Verb::Server(verb) => server::run(&verb),
-        Verb::Agent(verb) => agent::run(&verb),
-        Verb::Kubeconfig(verb) => kubeconfig::run(&verb),
-        Verb::Restore(verb) => backup::restore(&verb),
-        Verb::Vet(verb) => vet::run(&verb),
-        Verb::Generate(verb) => generate::run(&verb, &Cli::command()),
-        Verb::Sim(verb) => sim::run(&verb),
+        Verb::Dev(verb) => commands::dev::run(&verb),
+        Verb::Init(verb) => commands::init::init(&verb),
+        Verb::Bootstrap(verb) => commands::bootstrap::run(&verb),
+        Verb::Server(verb) => commands::server::run(&verb),
+        Verb::Agent(verb) => commands::agent::run(&verb),
+        Verb::Kubeconfig(verb) => commands::kubeconfig::run(&verb),
+        Verb::Restore(verb) => commands::backup::restore(&verb),
+        Verb::Vet(verb) => commands::vet::run(&verb),
+        Verb::Generate(verb) => commands::generate::run(&verb, &Cli::command()),
+        Verb::Sim(verb) => commands::sim::run(&verb),
         asking => {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -179,31 +129,31 @@ fn run(verb: Verb) -> Result<(), Error> {
 /// Runs a verb that asks a cluster.
 async fn ask(verb: Verb) -> Result<(), Error> {
     match verb {
-        Verb::Status(verb) => status::run(&verb).await,
-        Verb::Plan(verb) => plan::run(&verb).await,
-        Verb::Diff(verb) => diff::run(&verb).await,
-        Verb::Adopt(verb) => adopt::run(&verb).await,
-        Verb::History(verb) => history::run(&verb).await,
-        Verb::Why(verb) => why::run(&verb).await,
-        Verb::Wait(verb) => wait::run(&verb).await,
-        Verb::Rollback(verb) => rollback::run(&verb).await,
-        Verb::Approve(verb) => approve::run(&verb).await,
-        Verb::Promote(verb) => promote::run(&verb).await,
-        Verb::Tree(verb) => tree::run(&verb).await,
-        Verb::Freeze(verb) => freeze::run(&verb).await,
-        Verb::Thaw(verb) => freeze::thaw(&verb).await,
-        Verb::Seal(verb) => seal::run(&verb).await,
-        Verb::Logs(verb) => logs::run(&verb).await,
-        Verb::Volume(verb) => volume::run(&verb).await,
-        Verb::Rebalance(verb) => rebalance::run(&verb).await,
-        Verb::Events(verb) => events::run(&verb).await,
-        Verb::Top(verb) => top::run(&verb).await,
-        Verb::Ui(verb) => ui::run(&verb).await,
-        Verb::Check(verb) => check::run(&verb).await,
-        Verb::Receive(verb) => receive::run(&verb).await,
-        Verb::Token(verb) => token::run(&verb).await,
-        Verb::Keys(verb) => keys::run(&verb).await,
-        Verb::Backup(verb) => backup::run(&verb).await,
+        Verb::Status(verb) => commands::status::run(&verb).await,
+        Verb::Plan(verb) => commands::plan::run(&verb).await,
+        Verb::Diff(verb) => commands::diff::run(&verb).await,
+        Verb::Adopt(verb) => commands::adopt::run(&verb).await,
+        Verb::History(verb) => commands::history::run(&verb).await,
+        Verb::Why(verb) => commands::why::run(&verb).await,
+        Verb::Wait(verb) => commands::wait::run(&verb).await,
+        Verb::Rollback(verb) => commands::rollback::run(&verb).await,
+        Verb::Approve(verb) => commands::approve::run(&verb).await,
+        Verb::Promote(verb) => commands::promote::run(&verb).await,
+        Verb::Tree(verb) => commands::tree::run(&verb).await,
+        Verb::Freeze(verb) => commands::freeze::run(&verb).await,
+        Verb::Thaw(verb) => commands::freeze::thaw(&verb).await,
+        Verb::Seal(verb) => commands::seal::run(&verb).await,
+        Verb::Logs(verb) => commands::logs::run(&verb).await,
+        Verb::Volume(verb) => commands::volume::run(&verb).await,
+        Verb::Rebalance(verb) => commands::rebalance::run(&verb).await,
+        Verb::Events(verb) => commands::events::run(&verb).await,
+        Verb::Top(verb) => commands::top::run(&verb).await,
+        Verb::Ui(verb) => commands::ui::run(&verb).await,
+        Verb::Check(verb) => commands::check::run(&verb).await,
+        Verb::Receive(verb) => commands::receive::run(&verb).await,
+        Verb::Token(verb) => commands::token::run(&verb).await,
+        Verb::Keys(verb) => commands::keys::run(&verb).await,
+        Verb::Backup(verb) => commands::backup::run(&verb).await,
         Verb::Dev(_)
         | Verb::Init(_)
         | Verb::Bootstrap(_)

@@ -1,0 +1,246 @@
+//! How a user of the cluster proves who he is: by a certificate, by a token, or by a program that
+//! returns one of them (`users[].user.exec` of a kubeconfig), which runs as kubectl runs it.
+
+use std::{
+    io::IsTerminal,
+    path::{Path, PathBuf},
+    process::Stdio,
+    sync::Arc,
+};
+
+use axum::http::{HeaderValue, header};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use hyper::Request;
+use rustls::ClientConfig;
+use serde::Deserialize;
+use serde_json::json;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+use tokio::{process::Command, sync::Mutex};
+
+use crate::{
+    cli::{Error, daemon::machine},
+    model::Timestamp,
+    pki,
+    pki::CertifiedKey,
+};
+
+/// What a server gets from the user: a certificate within TLS, or a token.
+#[derive(Clone)]
+pub(crate) struct Credential {
+    pub(crate) tls: Arc<ClientConfig>,
+    authorization: Option<HeaderValue>,
+}
+
+impl Credential {
+    pub(crate) fn new(tls: Arc<ClientConfig>, token: Option<&str>) -> Result<Self, String> {
+        let header = |token| HeaderValue::from_str(&format!("Bearer {token}"));
+        let authorization = token.map(header).transpose().map_err(|e| format!("the token: {e}"))?;
+        Ok(Self { tls, authorization })
+    }
+
+    pub(crate) fn authorize<B>(&self, request: &mut Request<B>) {
+        let authorization = self.authorization.clone();
+        request.headers_mut().extend(authorization.map(|value| (header::AUTHORIZATION, value)));
+    }
+}
+
+/// Where a user's credential comes from.
+pub(crate) enum Login {
+    Fixed(Credential),
+    /// A token in a file, which other programs may renew.
+    File {
+        tls: Arc<ClientConfig>,
+        path: PathBuf,
+    },
+    Program(Box<Program>),
+}
+
+impl Login {
+    /// The credential for the next request.
+    pub(crate) async fn credential(&self) -> Result<Credential, Error> {
+        match self {
+            Self::Fixed(credential) => Ok(credential.clone()),
+            Self::File { tls, path } => {
+                let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
+                let token = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
+                Credential::new(tls.clone(), Some(token.trim())).map_err(wrong)
+            }
+            Self::Program(program) => program.credential().await,
+        }
+    }
+
+    /// Forgets a credential that a server refused, so that the program is asked for another one.
+    pub(crate) async fn forget(&self) {
+        if let Self::Program(program) = self {
+            program.cache.lock().await.credential = None;
+        }
+    }
+}
+
+/// `users[].user.exec` of a kubeconfig.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ExecConfig {
+    api_version: String,
+    command: String,
+    #[serde(default)]
+    args: Option<Vec<String>>,
+    #[serde(default)]
+    env: Option<Vec<EnvVar>>,
+    #[serde(default)]
+    install_hint: Option<String>,
+    #[serde(default)]
+    provide_cluster_info: bool,
+    #[serde(default)]
+    interactive_mode: Interactive,
+}
+
+#[derive(Debug, Deserialize)]
+struct EnvVar {
+    name: String,
+    value: String,
+}
+
+/// Whether the program may ask the user something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+enum Interactive {
+    Never,
+    #[default]
+    IfAvailable,
+    Always,
+}
+
+/// A program that returns the user's credential.
+pub(crate) struct Program {
+    config: ExecConfig,
+    /// The folder of the kubeconfig, from which the program's path may count.
+    folder: PathBuf,
+    /// The cluster of the kubeconfig.
+    server: String,
+    ca: String,
+    cache: Mutex<Cache>,
+}
+
+#[derive(Default)]
+struct Cache {
+    /// The last credential, and the time at which it expires.
+    credential: Option<(Credential, Option<Timestamp>)>,
+    /// Whether the program has run. From then on the terminal may belong to somebody else.
+    has_run: bool,
+}
+
+/// `ExecCredential`, as the program prints it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ExecCredential {
+    api_version: String,
+    #[serde(default)]
+    status: ExecStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ExecStatus {
+    expiration_timestamp: Option<String>,
+    token: Option<String>,
+    client_certificate_data: Option<String>,
+    client_key_data: Option<String>,
+}
+
+impl Program {
+    pub(crate) fn new(config: ExecConfig, folder: &Path, server: &str, ca: &str) -> Self {
+        let (folder, server, ca) = (folder.to_owned(), server.to_owned(), ca.to_owned());
+        Self { config, folder, server, ca, cache: Mutex::default() }
+    }
+
+    /// The last credential as long as it counts, else a new one. Requests at the same time run the
+    /// program once.
+    async fn credential(&self) -> Result<Credential, Error> {
+        let mut cache = self.cache.lock().await;
+        let counts = |until: &Option<Timestamp>| until.is_none_or(|until| machine::now() < until);
+        if let Some((credential, _)) = cache.credential.as_ref().filter(|(_, until)| counts(until))
+        {
+            return Ok(credential.clone());
+        }
+        let is_first = !std::mem::replace(&mut cache.has_run, true);
+        let output = self.run(is_first).await?;
+        let made = self.read(&output).map_err(|why| {
+            Error::yours(format!("{} printed no credential: {why}", self.config.command))
+        })?;
+        Ok(cache.credential.insert(made).0.clone())
+    }
+
+    /// Runs the program and returns what it prints. Only the first run may use the terminal.
+    async fn run(&self, is_first: bool) -> Result<Vec<u8>, Error> {
+        let ExecConfig { command, interactive_mode, .. } = &self.config;
+        let has_terminal = is_first && std::io::stdin().is_terminal();
+        let is_interactive = has_terminal && *interactive_mode != Interactive::Never;
+        if *interactive_mode == Interactive::Always && !is_interactive {
+            let text = format!("{command} has to ask for the login, and has no terminal");
+            return Err(Error::yours(text).hint("run the verb again in a terminal"));
+        }
+        let mut program = Command::new(self.path());
+        program.args(self.config.args.iter().flatten());
+        program.envs(self.config.env.iter().flatten().map(|env| (&env.name, &env.value)));
+        program.env("KUBERNETES_EXEC_INFO", self.info(is_interactive));
+        program.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
+        if is_first {
+            // The program may print there where to log in.
+            program.stderr(Stdio::inherit());
+        }
+        let output = program.kill_on_drop(true).output().await.map_err(|e| {
+            let hint = self.config.install_hint.as_deref().map(str::trim).filter(|h| !h.is_empty());
+            Error::yours(format!("{command}, which the kubeconfig names for the login: {e}"))
+                .hint(hint.unwrap_or("install it, or use a kubeconfig with a certificate"))
+        })?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        let words = String::from_utf8_lossy(&output.stderr);
+        let text = format!("{command} gave no login: {} {}", output.status, words.trim());
+        Err(Error::yours(text.trim_end()))
+    }
+
+    /// The program: a path counts from the folder of the kubeconfig, a name is searched.
+    fn path(&self) -> PathBuf {
+        let command = Path::new(&self.config.command);
+        match command.components().count() {
+            1 => command.to_owned(),
+            _ => self.folder.join(command),
+        }
+    }
+
+    /// What the program is told (`KUBERNETES_EXEC_INFO`).
+    fn info(&self, is_interactive: bool) -> String {
+        let mut spec = json!({ "interactive": is_interactive });
+        if self.config.provide_cluster_info {
+            let ca = BASE64_STANDARD.encode(&self.ca);
+            spec["cluster"] = json!({ "server": self.server, "certificate-authority-data": ca });
+        }
+        let version = &self.config.api_version;
+        json!({ "kind": "ExecCredential", "apiVersion": version, "spec": spec }).to_string()
+    }
+
+    fn read(&self, output: &[u8]) -> Result<(Credential, Option<Timestamp>), String> {
+        let made: ExecCredential = serde_json::from_slice(output).map_err(|e| e.to_string())?;
+        if made.api_version != self.config.api_version {
+            let (want, is) = (&self.config.api_version, &made.api_version);
+            return Err(format!("its version is {is:?}, and the kubeconfig says {want:?}"));
+        }
+        let status = made.status;
+        let issued = status.client_certificate_data.zip(status.client_key_data);
+        let issued = issued.map(|(certificate, key)| CertifiedKey { certificate, key });
+        if issued.is_none() && status.token.is_none() {
+            return Err("status has neither a token nor a certificate with its key".to_owned());
+        }
+        let tls = pki::client_of(&self.ca, issued.as_ref(), b"http/1.1");
+        let credential = Credential::new(tls.map_err(|e| e.to_string())?, status.token.as_deref())?;
+        Ok((credential, status.expiration_timestamp.as_deref().map(time_of).transpose()?))
+    }
+}
+
+/// A time as RFC 3339 writes it.
+fn time_of(text: &str) -> Result<Timestamp, String> {
+    let time = OffsetDateTime::parse(text, &Rfc3339).map_err(|e| format!("{text:?}: {e}"))?;
+    Ok(Timestamp(time.unix_timestamp() * 1000))
+}

@@ -1,0 +1,454 @@
+//! The client of a cluster, over HTTPS, with the keys in the cluster's folder.
+
+pub(crate) mod access;
+pub(crate) mod login;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use axum::{
+    body::Bytes,
+    http::{HeaderValue, StatusCode, header},
+};
+use futures_util::{Stream, TryStreamExt};
+use hyper::{Method, Request, Response, Uri, body::Incoming};
+use serde::{Deserialize, de::DeserializeOwned};
+use tokio::time::{Instant, timeout};
+
+use super::{
+    Common, Error, Kind,
+    client::login::{Credential, Login},
+    output::progress::Progress,
+};
+use crate::{
+    pki,
+    pki::{Answer, AskError, KeyFiles},
+    report::ClusterStatus,
+};
+
+/// The time limit for the connection to the only server that is known.
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+/// The time limit for the connection to one of several servers; then the next one is tried.
+const NEXT_AFTER: Duration = Duration::from_secs(3);
+/// Seconds within which an answer must come; the server itself gives up after 60.
+const ANSWER_SECONDS_MAX: u64 = 70;
+/// Most bytes of an answer: status and plan of 10,000 objects are a few MiB.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// The fields of `endpoints.json` that the verbs need.
+#[derive(Deserialize)]
+struct Endpoints {
+    api: String,
+}
+
+/// A connection to the API of a cluster.
+pub(super) struct Client {
+    api: Uri,
+    /// The addresses of the known servers, `host:port`, with the one that answered last in front.
+    servers: Mutex<Vec<String>>,
+    login: Login,
+}
+
+impl Client {
+    /// Finds the cluster: `--dir`, `MAINSTAY_DIR`, or `~/.mainstay`.
+    pub(super) fn find(common: &Common) -> Result<Self, Error> {
+        Self::of(common.dir.as_deref())
+    }
+
+    /// The cluster of a folder; that in `~/.mainstay` when absent.
+    pub(super) fn of(dir: Option<&Path>) -> Result<Self, Error> {
+        Self::in_folder(&folder(dir)?)
+    }
+
+    fn in_folder(dir: &Path) -> Result<Self, Error> {
+        let path = dir.join("endpoints.json");
+        let text = std::fs::read_to_string(&path).map_err(|e| {
+            Error::yours(format!("there is no cluster in {}: {e}", dir.display())).hint(
+                "start one with `mainstay dev`, or name its folder with --dir or MAINSTAY_DIR",
+            )
+        })?;
+        let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
+        let endpoints: Endpoints = serde_json::from_str(&text).map_err(|e| wrong(e.to_string()))?;
+        let keys = KeyFiles::new(dir.join("pki"));
+        let tls = keys
+            .ca_certificate()
+            .and_then(|ca| Ok((ca, keys.issued("admin")?)))
+            .and_then(|(ca, admin)| pki::client(&ca, &admin, b"http/1.1"))
+            .map_err(|e| Error::yours(format!("the keys in {}: {e}", dir.join("pki").display())))?;
+        let login = Credential::new(tls, None).map(Login::Fixed).map_err(&wrong)?;
+        Self::new(&endpoints.api, login).map_err(wrong)
+    }
+
+    /// A client for the server at an https:// address; the error is a mistake in an argument.
+    pub(super) fn new(server: &str, login: Login) -> Result<Self, String> {
+        let api: Uri = server.parse().map_err(|e| format!("{server:?}: {e}"))?;
+        if api.scheme_str() != Some("https") || api.host().is_none() {
+            return Err(format!("{server:?} is not an https:// address"));
+        }
+        let port = api.port_u16().unwrap_or(443);
+        let address = format!("{}:{port}", api.host().unwrap_or_default());
+        Ok(Self { api, servers: Mutex::new(vec![address]), login })
+    }
+
+    /// Asks for the addresses of the other servers, to which requests go when the first is gone.
+    pub(super) async fn find_servers(&self) -> Result<(), Error> {
+        let status: ClusterStatus = self.get("/mainstay/v1/status").await?;
+        let mut servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner);
+        for member in status.log.members {
+            if !servers.contains(&member.address) {
+                servers.push(member.address);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a `GET` and reads the answer.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        self.ask(Method::GET, path, ANSWER_SECONDS_MAX).await
+    }
+
+    /// Gets a collection in the form in which kubectl prints it (`meta.k8s.io/v1`, `Table`).
+    pub(super) async fn table<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        let mut request = self.request(Method::GET, path, Bytes::new())?;
+        let table = HeaderValue::from_static("application/json;as=Table;v=v1;g=meta.k8s.io");
+        request.headers_mut().insert(header::ACCEPT, table);
+        self.answer(request, ANSWER_SECONDS_MAX).await
+    }
+
+    /// Sends a `POST` without a body and reads the answer.
+    pub(super) async fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        self.ask(Method::POST, path, ANSWER_SECONDS_MAX).await
+    }
+
+    /// Sends a change described by `body`, to the leader when the first server does not lead.
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl serde::Serialize,
+    ) -> Result<T, Error> {
+        let address = self.api.authority().map(ToString::to_string).unwrap_or_default();
+        let tls = self.login.credential().await?.tls;
+        super::daemon::joining::JoinClient { address, tls }.post(path, body).await
+    }
+
+    /// Sends a request that takes at most `seconds`, and reads the answer.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        seconds: u64,
+    ) -> Result<T, Error> {
+        self.answer(self.request(method, path, Bytes::new())?, seconds).await
+    }
+
+    /// Creates an object.
+    pub(super) async fn create<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        object: &serde_json::Value,
+    ) -> Result<T, Error> {
+        let mut request = self.request(Method::POST, path, object.to_string().into())?;
+        let json = HeaderValue::from_static("application/json");
+        request.headers_mut().insert(header::CONTENT_TYPE, json);
+        self.answer(request, ANSWER_SECONDS_MAX).await
+    }
+
+    /// Sends bytes and reads the answer.
+    pub(super) async fn upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        bytes: Vec<u8>,
+        seconds: u64,
+    ) -> Result<T, Error> {
+        self.answer(self.request(Method::POST, path, bytes.into())?, seconds).await
+    }
+
+    async fn answer<T: DeserializeOwned>(
+        &self,
+        request: Request<Bytes>,
+        seconds: u64,
+    ) -> Result<T, Error> {
+        let limit = Duration::from_secs(seconds);
+        let begun = Instant::now();
+        let late =
+            |_| self.unanswered(&AskError::Unanswered(format!("no answer within {limit:?}")));
+        let response = timeout(limit, self.first(request)).await.map_err(late).flatten()?;
+        let rest = limit.saturating_sub(begun.elapsed());
+        let answer = Answer::read(response, ANSWER_BYTES_MAX, rest).await;
+        if !matches!(answer.status, StatusCode::OK | StatusCode::CREATED) {
+            return Err(refusal(&answer));
+        }
+        let bytes = answer.body().map_err(|e| self.unanswered(&e))?;
+        serde_json::from_slice(&bytes)
+            .map_err(|e| Error::ours(format!("the answer cannot be read: {e}")))
+    }
+
+    /// Sends a request and returns the answer as a stream.
+    pub(super) async fn open(
+        &self,
+        method: Method,
+        path: &str,
+    ) -> Result<Response<Incoming>, Error> {
+        let response = self.first(self.request(method, path, Bytes::new())?).await?;
+        if response.status() == StatusCode::OK {
+            return Ok(response);
+        }
+        let limit = Duration::from_secs(ANSWER_SECONDS_MAX);
+        Err(refusal(&Answer::read(response, ANSWER_BYTES_MAX, limit).await))
+    }
+
+    /// Sends a stream and reads the answer, without a time limit for the stream.
+    pub(super) async fn put_stream(
+        &self,
+        path: &str,
+        stream: impl Stream<Item = std::io::Result<Bytes>> + Send + 'static,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let count = progress.counter();
+        let stream = stream.inspect_ok(move |piece| count(piece.len()));
+        let credential = self.login.credential().await?;
+        let mut request = self.request(Method::PUT, path, Bytes::new())?;
+        credential.authorize(&mut request);
+        let request = request.map(|_| axum::body::Body::from_stream(stream));
+        let server = self.servers().first().cloned().unwrap_or_default();
+        let sent = pki::send(Some(credential.tls), &server, request, CONNECT_MAX).await;
+        let response = sent.map_err(|e| self.unanswered(&e))?;
+        if response.status().is_success() {
+            return Ok(());
+        }
+        let limit = Duration::from_secs(ANSWER_SECONDS_MAX);
+        Err(refusal(&Answer::read(response, ANSWER_BYTES_MAX, limit).await))
+    }
+
+    fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Request<Bytes>, Error> {
+        let request = Request::builder().method(method).uri(path).body(body);
+        request.map_err(|e| Error::yours(format!("{path}: {e}")))
+    }
+
+    fn servers(&self) -> Vec<String> {
+        self.servers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn prefer(&self, server: &str) {
+        let mut servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(at) = servers.iter().position(|known| known == server) {
+            servers[..=at].rotate_right(1);
+        }
+    }
+
+    /// Sends a request as this user; returns the answer of the first server that can be reached. A
+    /// write that was sent is not sent again, because it may have taken effect.
+    pub(super) async fn first(
+        &self,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, Error> {
+        let credential = self.login.credential().await?;
+        credential.authorize(&mut request);
+        let servers = self.servers();
+        let connect = if servers.len() > 1 { NEXT_AFTER } else { CONNECT_MAX };
+        let mut last = AskError::Unreachable("no address is known".to_owned());
+        for server in servers {
+            let tls = Some(credential.tls.clone());
+            match pki::open(tls, &server, request.clone(), connect).await {
+                Ok(response) => {
+                    self.prefer(&server);
+                    if response.status() == StatusCode::UNAUTHORIZED {
+                        self.login.forget().await;
+                    }
+                    return Ok(response);
+                }
+                Err(error) => last = error,
+            }
+            if matches!(last, AskError::Unanswered(_)) && !request.method().is_safe() {
+                break;
+            }
+        }
+        Err(self.unanswered(&last))
+    }
+
+    fn unanswered(&self, error: &AskError) -> Error {
+        match error {
+            AskError::Malformed(_) => Error::yours(error.to_string()),
+            AskError::Unreachable(_) | AskError::Unanswered(_) => {
+                Error::ours(format!("cannot reach the cluster at {}: {error}", self.api))
+                    .hint("is it running? `mainstay dev` or `mainstay server` starts it")
+            }
+        }
+    }
+}
+
+/// The folder of the cluster.
+fn folder(dir: Option<&Path>) -> Result<PathBuf, Error> {
+    match dir {
+        Some(dir) => Ok(dir.to_owned()),
+        None => std::env::home_dir()
+            .map(|home| home.join(".mainstay"))
+            .ok_or_else(|| Error::yours("there is no home folder: name the cluster's with --dir")),
+    }
+}
+
+/// The error of a Kubernetes `Status`; the code decides the exit code.
+fn refusal(answer: &Answer) -> Error {
+    #[derive(Deserialize, Default)]
+    struct Status {
+        #[serde(default)]
+        message: String,
+        details: Option<Details>,
+    }
+    #[derive(Deserialize)]
+    struct Details {
+        #[serde(default)]
+        causes: Vec<Cause>,
+    }
+    #[derive(Deserialize)]
+    struct Cause {
+        message: String,
+    }
+    let code = answer.status;
+    let status: Status = serde_json::from_slice(&answer.beginning).unwrap_or_default();
+    let mut message = match status.message.is_empty() {
+        true => format!("the cluster answered {code}"),
+        false => status.message,
+    };
+    for cause in status.details.iter().flat_map(|d| &d.causes) {
+        message += &format!("\n{}", cause.message);
+    }
+    let kind = match code {
+        StatusCode::UNPROCESSABLE_ENTITY => Kind::No,
+        code if code.is_server_error() || code == StatusCode::TOO_MANY_REQUESTS => Kind::We,
+        _ => Kind::You,
+    };
+    Error { kind, message, hint: None }
+}
+
+/// Escapes a value for a query.
+pub(super) fn quoted(value: &str) -> String {
+    let mut out = String::with_capacity(value.len());
+    for byte in value.bytes() {
+        match byte {
+            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
+                out.push(char::from(byte));
+            }
+            _ => out += &format!("%{byte:02X}"),
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use axum::{
+        Router,
+        routing::{any, get},
+    };
+    use hyper_util::{rt::TokioIo, service::TowerToHyperService};
+    use serde_json::{Value, json};
+    use tokio::{net::TcpListener, task::JoinHandle};
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+    use crate::{
+        model::Timestamp,
+        pki::{Ca, Leaf},
+    };
+
+    /// The folder of a cluster, whose servers a test starts and ends.
+    pub(in crate::cli) struct Folder {
+        pub(in crate::cli) dir: tempfile::TempDir,
+        ca: Ca,
+    }
+
+    impl Folder {
+        pub(in crate::cli) fn new() -> Self {
+            let ca = Ca::generate("test", now()).unwrap();
+            let dir = tempfile::tempdir().unwrap();
+            let folder = Self { dir, ca };
+            let keys = KeyFiles::new(folder.dir.path().join("pki"));
+            keys.write_ca_certificate(folder.ca.certificate()).unwrap();
+            keys.write_issued("admin", &folder.ca.issue(&leaf("ada"), now()).unwrap()).unwrap();
+            folder
+        }
+
+        /// Serves over TLS with certificates on both sides, until the task is aborted.
+        pub(in crate::cli) async fn serve(&self, routes: Router) -> (String, JoinHandle<()>) {
+            let server = self.ca.issue(&leaf("server"), now()).unwrap();
+            let tls = pki::server(self.ca.certificate(), &server, &[b"http/1.1"]).unwrap();
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let acceptor = TlsAcceptor::from(tls);
+            let serving = tokio::spawn(async move {
+                let mut connections = tokio::task::JoinSet::new();
+                while let Ok((tcp, _)) = listener.accept().await {
+                    let Ok(tls) = acceptor.accept(tcp).await else { continue };
+                    let service = TowerToHyperService::new(routes.clone());
+                    let connection = hyper::server::conn::http1::Builder::new();
+                    let connection = connection.serve_connection(TokioIo::new(tls), service);
+                    connections.spawn(connection.with_upgrades());
+                }
+            });
+            (address, serving)
+        }
+
+        /// The client of the folder, whose server is at `address`.
+        pub(in crate::cli) fn client(&self, address: &str) -> Client {
+            let api = format!("https://{address}");
+            let endpoints = json!({ "api": api, "metrics": "", "agentMetrics": "" });
+            let path = self.dir.path().join("endpoints.json");
+            std::fs::write(path, endpoints.to_string()).unwrap();
+            Client::in_folder(self.dir.path()).unwrap()
+        }
+    }
+
+    fn now() -> Timestamp {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+        Timestamp(i64::try_from(now).unwrap())
+    }
+
+    fn leaf(user: &str) -> Leaf {
+        Leaf {
+            common_name: user.to_owned(),
+            organizations: vec!["system:masters".to_owned()],
+            names: vec!["127.0.0.1".to_owned()],
+            days: 1,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_cluster_is_asked_with_the_keys_of_its_folder() {
+        let host = async |headers: axum::http::HeaderMap| {
+            json!({ "host": headers["host"].to_str().unwrap() }).to_string()
+        };
+        let causes = json!({ "causes": [{ "message": "a.yaml:1: x" }] });
+        let bad = json!({ "message": "1 problem", "details": causes }).to_string();
+        let other = json!({ "message": "Pod shop/x not found" }).to_string();
+        let routes = Router::new()
+            .route("/good", get(host))
+            .route("/bad", any((StatusCode::UNPROCESSABLE_ENTITY, bad)))
+            .fallback((StatusCode::NOT_FOUND, other));
+        let folder = Folder::new();
+        let (address, serving) = folder.serve(routes).await;
+        let client = folder.client(&address);
+        let good: Value = client.get("/good").await.unwrap();
+        assert_eq!(good["host"], address);
+        let no = client.get::<Value>("/bad").await.unwrap_err();
+        assert_eq!((no.kind, no.message.as_str()), (Kind::No, "1 problem\na.yaml:1: x"));
+        let yours = client.get::<Value>("/other").await.unwrap_err();
+        assert_eq!((yours.kind, yours.message.as_str()), (Kind::You, "Pod shop/x not found"));
+        serving.abort();
+        assert!(serving.await.is_err());
+        let ours = client.get::<Value>("/good").await.unwrap_err();
+        assert_eq!(ours.kind, Kind::We);
+        assert!(ours.hint.is_some(), "{ours:?}");
+    }
+
+    #[test]
+    fn a_folder_without_a_cluster_says_what_to_do() {
+        let dir = tempfile::tempdir().unwrap();
+        let Err(error) = Client::in_folder(dir.path()) else { panic!("there is no cluster") };
+        assert_eq!(error.kind, Kind::You);
+        assert!(error.hint.unwrap().contains("mainstay dev"));
+    }
+}

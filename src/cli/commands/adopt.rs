@@ -1,0 +1,49 @@
+//! `mainstay adopt <object>`
+
+use crate::{
+    apiserver::AdoptReport,
+    cli::{
+        Common, Error,
+        client::{Client, quoted},
+        output,
+    },
+};
+
+/// Seconds that the commit may take, together with the commits that are queued before it.
+const COMMIT_SECONDS_MAX: u64 = 70;
+
+/// Take a live object into Git, or changes of a live object that have no commit
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Kind and name: deployment/web, cm/settings
+    object: String,
+    /// Namespace of the object
+    #[arg(short, long, default_value = "default")]
+    namespace: String,
+    /// Print the patch, and commit nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let (object, namespace, dry_run) =
+        (quoted(&verb.object), quoted(&verb.namespace), verb.dry_run);
+    let path = format!("/mainstay/v1/adopt?object={object}&namespace={namespace}&dryRun={dry_run}");
+    let client = Client::find(&verb.common)?;
+    let report: AdoptReport = client.ask(hyper::Method::POST, &path, COMMIT_SECONDS_MAX).await?;
+    output::print(verb.common.output, &report, text)?;
+    if report.commit.is_some() {
+        output::say(&format!("{} stands in {} now", report.object, report.file));
+    }
+    Ok(())
+}
+
+/// The id of the commit, or the patch of a dry run.
+fn text(report: &AdoptReport) -> String {
+    match (&report.commit, &report.patch) {
+        (Some(commit), _) => format!("{commit}\n"),
+        (None, patch) => patch.clone().unwrap_or_default(),
+    }
+}

@@ -1,0 +1,294 @@
+//! `mainstay backup` and `mainstay restore`: the whole cluster in one file, and a cluster from it.
+
+use std::{
+    ffi::OsString,
+    fs,
+    net::TcpListener,
+    path::{Path, PathBuf},
+};
+
+use http_body_util::BodyExt;
+use hyper::{Method, body::Body as _};
+
+use super::{dev::admin_leaf, init::First, seal::OWN_KEY, server, server::CONFIG};
+use crate::{
+    cli::{
+        Error,
+        client::Client,
+        daemon::{background, machine},
+        output,
+        output::progress::Progress,
+    },
+    config::ServerConfig,
+    pki,
+    pki::{Ca, KeyFiles, TokenKey, private_dir, write_private},
+    server::{
+        BACKUP_PATH, Backup, PKI, begin_from, check_source, server_leaf, view_of_folder,
+        with_stored_settings,
+    },
+    sops,
+    sops::Keyring,
+};
+
+/// Write the whole cluster into one file: its objects, its keys and its configuration
+///
+/// The cluster goes on meanwhile. Whoever has the file can do everything in the cluster, unless it
+/// is sealed with --recipient.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// File to write
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
+    /// Recipient that can open the file (age1…); may be given several times; when absent, the file
+    /// is not sealed
+    #[arg(long = "recipient")]
+    recipients: Vec<String>,
+    /// Folder of the cluster (endpoints.json and pki); ~/.mainstay when absent
+    #[arg(long, env = "MAINSTAY_DIR")]
+    dir: Option<PathBuf>,
+}
+
+/// Begin a cluster from a backup, or from the folder of a server, when the others are lost
+///
+/// Nodes keep what they run, and come back by themselves when the new server has the address of an
+/// old one.
+#[derive(clap::Args, Debug)]
+pub(crate) struct Restore {
+    /// Backup to read, or the folder of a server that is stopped
+    #[arg(long, value_name = "FILE")]
+    from: PathBuf,
+    /// File with the private key that opens a sealed backup
+    #[arg(long, value_name = "KEY_FILE")]
+    age_key: Option<PathBuf>,
+    #[command(flatten)]
+    server: First,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let client = Client::of(verb.dir.as_deref())?;
+    let mut body = client.open(Method::GET, BACKUP_PATH).await?.into_body();
+    let progress = Progress::copy("received", body.size_hint().exact());
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|e| Error::ours(format!("the backup broke off: {e}")))?;
+        if let Ok(data) = frame.into_data() {
+            bytes.extend_from_slice(&data);
+            progress.add(data.len());
+        }
+    }
+    drop(progress);
+    let backup =
+        Backup::read(&bytes).map_err(|e| Error::ours(format!("the backup cannot be used: {e}")))?;
+    if !verb.recipients.is_empty() {
+        bytes = sops::encrypt(&bytes, &verb.recipients).map_err(|e| Error::yours(e.to_string()))?;
+    }
+    write_private(&verb.to, &bytes)
+        .map_err(|e| Error::yours(format!("{}: {e}", verb.to.display())))?;
+    let (file, objects) = (verb.to.display(), backup.view.len());
+    output::say(&format!("{file} has the cluster with its {objects} objects"));
+    if verb.recipients.is_empty() {
+        output::say("it holds every key of the cluster: keep it where nobody else reads it");
+    }
+    Ok(())
+}
+
+pub(crate) fn restore(verb: &Restore) -> Result<(), Error> {
+    let dir = verb.server.dir()?;
+    let keys = KeyFiles::new(dir.join(PKI));
+    if keys.has("server") {
+        let text = format!("{} belongs to a cluster already", dir.display());
+        let hint = "a backup begins a cluster in a new folder: name one with --dir, or remove this \
+                    one when its server is lost";
+        return Err(Error::yours(text).hint(hint));
+    }
+    let backup = read(&verb.from, verb.age_key.as_deref())?;
+    let mut config = configuration(verb, &backup)?;
+    private_dir(&dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
+    if let Some(key) = &backup.age_key
+        && config.source.decryption.age_key_file.is_none()
+    {
+        let path = dir.join(OWN_KEY);
+        machine::write(&path, key.as_bytes())?;
+        config.source.decryption.age_key_file = Some(path);
+    }
+    check_source(&config.source).map_err(|e| {
+        let hint = "put this file where it was, or name another one in a copy of the \
+                    configuration, with --config";
+        Error::yours(format!("{:#}", anyhow::Error::from(e))).hint(hint)
+    })?;
+    write_server(&dir, &keys, &config, &backup)?;
+    let at = server::advertised(&config);
+    output::say(&format!(
+        "keys and {CONFIG} are in {}; others reach the server at {at}",
+        dir.display()
+    ));
+    output::say(
+        "nodes reconnect by themselves, unless `mainstay keys replace` ran after this backup was \
+         made: then join each node again (docs/disaster.md)",
+    );
+    if verb.server.detach {
+        let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];
+        return background::detach(&dir, "server.log", &args);
+    }
+    server::foreground(&dir)
+}
+
+/// Reads a backup, and opens a sealed one.
+fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
+    if path.is_dir() {
+        return of_folder(path);
+    }
+    let wrong = |path: &Path, why: String| Error::yours(format!("{}: {why}", path.display()));
+    let mut bytes = fs::read(path).map_err(|e| wrong(path, e.to_string()))?;
+    if sops::is_encrypted(&bytes) {
+        let key = key.ok_or_else(|| {
+            let hint = "name the file with the private key that opens it with --age-key";
+            wrong(path, "it is sealed".to_owned()).hint(hint)
+        })?;
+        let text = fs::read_to_string(key).map_err(|e| wrong(key, e.to_string()))?;
+        let keyring = Keyring::parse(&text).map_err(|why| wrong(key, why))?;
+        bytes = keyring.decrypt(&bytes).map_err(|why| wrong(path, why))?;
+    }
+    Backup::read(&bytes).map_err(|e| wrong(path, e.to_string()))
+}
+
+/// What the folder of a stopped server has: as much as a backup of its last moment.
+fn of_folder(dir: &Path) -> Result<Backup, Error> {
+    let wrong = |why: String| Error::yours(format!("{}: {why}", dir.display()));
+    let keys = KeyFiles::new(dir.join(PKI));
+    let ca = keys.ca().map_err(|e| wrong(e.to_string()))?;
+    let config = server::read_config(&dir.join(CONFIG))?;
+    let config = with_stored_settings(dir, &config);
+    let config = config.map_err(|e| wrong(format!("{:#}", anyhow::Error::from(e))))?;
+    // The folder may have been moved since.
+    let named = config.source.decryption.age_key_file.clone();
+    let age_key = [named, Some(dir.join(OWN_KEY))].into_iter().flatten();
+    let progress = Progress::begin("reading the log");
+    let view = machine::runtime()?.block_on(view_of_folder(dir, &config));
+    let view = view.map_err(|e| wrong(format!("{:#}", anyhow::Error::from(e))))?;
+    drop(progress);
+    Ok(Backup {
+        made_at: machine::now(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        configuration: serde_json::to_value(&config).map_err(|e| wrong(e.to_string()))?,
+        ca_certificate: ca.certificate().to_owned(),
+        ca_key: ca.key().to_owned(),
+        token_key: keys.token_key().map_err(|e| wrong(e.to_string()))?.pem().to_owned(),
+        age_key: age_key.filter_map(|path| fs::read_to_string(path).ok()).next(),
+        view,
+    })
+}
+
+/// The configuration of the new server: that of `--config`, or else that of the backup, adapted to
+/// this machine.
+fn configuration(verb: &Restore, backup: &Backup) -> Result<ServerConfig, Error> {
+    if verb.server.config.is_some() {
+        return verb.server.config();
+    }
+    let mut config: ServerConfig =
+        serde_json::from_value(backup.configuration.clone()).map_err(|e| {
+            let text = format!("the configuration in the backup cannot be read: {e}");
+            Error::yours(text).hint("give another one with --config")
+        })?;
+    // This may be another machine, or its address may be that of a proxy, which --advertise names.
+    config.advertise.take_if(|at| TcpListener::bind((at.ip(), 0)).is_err());
+    // The path is one of the old machine.
+    config.source.decryption.age_key_file.take_if(|_| backup.age_key.is_some());
+    server::advertise_at(&mut config, verb.server.advertise, false);
+    Ok(config)
+}
+
+/// Writes the files of a server that goes on from the backup.
+fn write_server(
+    dir: &Path,
+    keys: &KeyFiles,
+    config: &ServerConfig,
+    backup: &Backup,
+) -> Result<(), Error> {
+    let ours = |e: pki::Error| Error::ours(e.to_string());
+    let ca = Ca::from_pem(&backup.ca_certificate, &backup.ca_key).map_err(ours)?;
+    let token_key = TokenKey::from_pem(&backup.token_key).map_err(ours)?;
+    let leaf = server_leaf(&server::certificate_names(config)?, backup.view.config());
+    let (issued, admin) =
+        (ca.issue(&leaf, machine::now()), ca.issue(&admin_leaf(), machine::now()));
+    keys.write_ca(&ca).map_err(ours)?;
+    keys.write_token_key(&token_key).map_err(ours)?;
+    keys.write_issued("admin", &admin.map_err(ours)?).map_err(ours)?;
+    server::write_config(dir, config)?;
+    let progress = Progress::begin("writing the log");
+    let mut config = config.clone();
+    config.advertise = Some(server::advertised(&config));
+    let begun = machine::runtime()?.block_on(begin_from(dir, &config, &backup.view));
+    begun.map_err(|e| Error::ours(format!("{:#}", anyhow::Error::from(e))))?;
+    drop(progress);
+    // Written last: a folder with these keys counts as a server, and until then a restore can be
+    // repeated.
+    keys.write_issued("server", &issued.map_err(ours)?).map_err(ours)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::model::Timestamp;
+
+    fn backup(configuration: serde_json::Value) -> Backup {
+        Backup {
+            made_at: Timestamp(7),
+            release: "0.1.0".into(),
+            configuration,
+            ca_certificate: String::new(),
+            ca_key: String::new(),
+            token_key: String::new(),
+            age_key: Some("# a key".into()),
+            view: Default::default(),
+        }
+    }
+
+    fn verb(args: &[&str]) -> Restore {
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            verb: Restore,
+        }
+        let all = ["restore", "--from", "x"].iter().chain(args);
+        <Line as clap::Parser>::parse_from(all).verb
+    }
+
+    /// Must not happen: a server gives out the address of the machine that is lost.
+    #[test]
+    fn the_configuration_of_another_machine_is_adapted() {
+        let saved = |advertise: &str| {
+            let decryption = json!({ "ageKeyFile": "/old/age.key" });
+            let source = json!({ "url": "file:///srv/a.git", "decryption": decryption });
+            backup(json!({ "advertise": advertise, "listen": "0.0.0.0:6443", "source": source }))
+        };
+        let config = configuration(&verb(&[]), &saved("127.0.0.1:6443")).unwrap();
+        assert_eq!(config.advertise.unwrap().to_string(), "127.0.0.1:6443");
+        assert_eq!(config.source.decryption.age_key_file, None, "the backup has the key");
+        assert_eq!(config.source.url, "file:///srv/a.git");
+        // TEST-NET-1: no machine has this address.
+        let config = configuration(&verb(&[]), &saved("192.0.2.1:6443")).unwrap();
+        assert_eq!(config.advertise, None);
+        let named = verb(&["--advertise", "127.0.0.1:7443"]);
+        let config = configuration(&named, &saved("192.0.2.1:6443")).unwrap();
+        assert_eq!(config.advertise.unwrap().to_string(), "127.0.0.1:7443");
+    }
+
+    #[test]
+    fn a_sealed_backup_asks_for_its_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, key) = (dir.path().join("cluster.backup"), dir.path().join("age.key"));
+        let (text, recipient) = sops::generate("2026-01-31T09:30:00Z");
+        fs::write(&key, text).unwrap();
+        let bytes = backup(json!({})).encode().unwrap();
+        write_private(&file, &sops::encrypt(&bytes, &[recipient]).unwrap()).unwrap();
+        let error = read(&file, None).unwrap_err();
+        assert!(error.message.contains("sealed") && error.hint.unwrap().contains("--age-key"));
+        assert_eq!(read(&file, Some(&key)).unwrap().made_at, Timestamp(7));
+        fs::write(&file, b"something else").unwrap();
+        let error = read(&file, None).unwrap_err();
+        assert!(error.message.contains("not a backup of mainstay"), "{error}");
+    }
+}

@@ -1,0 +1,412 @@
+//! `mainstay dev`: a whole cluster in one process, with a repository of its own.
+
+use std::{
+    ffi::OsString,
+    fs,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::{kubeconfig, seal, server::reachable};
+use crate::{
+    agent,
+    agent::Agent,
+    agent_core::{
+        network::{dns::Resolvers, paths::Tunnel, rules::ProxyMode},
+        node_status::pressure::Signal,
+    },
+    cli::{
+        Error,
+        daemon::{
+            address, agent_metrics, agent_pages, background, background::PidFile, machine, renewal,
+            server_pages,
+        },
+        output,
+    },
+    config::{
+        AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
+        SourceConfig, WritesConfig,
+    },
+    git, ingress,
+    ingress::PortState,
+    model::NodeName,
+    pki::{Ca, KeyFiles, Leaf, write_private},
+    server::{OWN_BRANCH, PKI, Server, Setup, node_leaf_of, own_branch, server_leaf},
+    state::{ClusterConfig, Command as StateCommand},
+};
+
+/// Seconds that a start may take until server and agent are ready.
+const READY_SECONDS_MAX: u64 = 60;
+
+const PID: &str = "dev.pid";
+
+/// The folder for data that must not survive a reboot: the Secrets of pods.
+const RUN: &str = "/run/mainstay";
+
+/// Run a whole cluster on this machine, from a repository of its own
+#[derive(Args, Debug)]
+pub(crate) struct Verb {
+    /// Folder of the cluster: repository, keys, log, data
+    #[arg(long, env = "MAINSTAY_DIR", global = true)]
+    dir: Option<PathBuf>,
+    /// Return when the cluster is ready and leave it running
+    #[arg(long)]
+    detach: bool,
+    /// Path of Docker's socket
+    #[arg(long, default_value = "/var/run/docker.sock", global = true)]
+    docker: PathBuf,
+    /// Follow this repository (its default branch) instead of the embedded one
+    #[arg(long)]
+    source: Option<String>,
+    /// Handling of API writes: commit, refuse or direct
+    #[arg(long, value_enum, default_value = "commit")]
+    writes: Writes,
+    /// Handling of a push to the embedded repository that the cluster would refuse
+    #[arg(long, value_enum, default_value = "refuse")]
+    on_push: OnPush,
+    /// Port for HTTP of Ingresses; when absent 80, or a free port if 80 is taken
+    #[arg(long, value_name = "PORT")]
+    ingress_http: Option<u16>,
+    /// Port for HTTPS of Ingresses; when absent 443, or a free port if 443 is taken
+    #[arg(long, value_name = "PORT")]
+    ingress_https: Option<u16>,
+    #[command(subcommand)]
+    verb: Option<DevVerb>,
+}
+
+/// The handling of a push that the cluster would refuse.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+enum OnPush {
+    /// Refuse the push, and print its problems to the person who pushes
+    Refuse,
+    /// Accept the push, and print its problems
+    Warn,
+    /// Accept the push
+    Ignore,
+}
+
+impl OnPush {
+    /// The shell command for the hook; `None` when no push is refused or warned about.
+    fn command(self, dir: &Path) -> anyhow::Result<Option<String>> {
+        let warn = match self {
+            Self::Ignore => return Ok(None),
+            Self::Warn => " --warn",
+            Self::Refuse => "",
+        };
+        let program = std::env::current_exe()?;
+        let quoted =
+            |path: &Path| format!("'{}'", path.display().to_string().replace('\'', "'\\''"));
+        let branch = git::embedded::BRANCH;
+        let (program, dir) = (quoted(&program), quoted(dir));
+        Ok(Some(format!("{program} receive --dir {dir} --branch {branch}{warn}")))
+    }
+}
+
+/// The handling of writes through the API.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+enum Writes {
+    /// Turn writes into commits
+    Commit,
+    /// Refuse writes with the advice to commit
+    Refuse,
+    /// Change only the state of the cluster, without a commit
+    Direct,
+}
+
+impl From<Writes> for WritesConfig {
+    fn from(writes: Writes) -> Self {
+        match writes {
+            Writes::Commit => Self::Commit,
+            Writes::Refuse => Self::Refuse,
+            Writes::Direct => Self::Direct,
+        }
+    }
+}
+
+/// The other verbs of `mainstay dev`.
+#[derive(Subcommand, Debug)]
+enum DevVerb {
+    /// Stop the cluster; its containers keep running unless --clean is given
+    Stop {
+        /// Remove containers, network, rules and the folder too
+        #[arg(long)]
+        clean: bool,
+    },
+}
+
+/// `endpoints.json`: the addresses at which scripts reach the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Endpoints {
+    /// The address of the API (`https://127.0.0.1:6443`).
+    pub api: String,
+    /// The address of the server's metrics (`http://127.0.0.1:9345/metrics`).
+    pub metrics: String,
+    /// The address of the agent's metrics (`http://127.0.0.1:9346/metrics`).
+    pub agent_metrics: String,
+    /// The address for HTTP to Ingresses (`http://127.0.0.1:80`).
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ingress: String,
+    /// The address for HTTPS to Ingresses (`https://127.0.0.1:443`).
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ingress_tls: String,
+}
+
+impl Endpoints {
+    /// Adds the addresses for Ingresses; the address of a port that is taken stays empty.
+    pub(crate) fn with_ingress(self, report: Option<&ingress::Report>) -> Self {
+        let url = |scheme: &str, state: Option<&PortState>| match state {
+            Some(PortState::Open(at)) => format!("{scheme}://{}", reachable(*at)),
+            _ => String::new(),
+        };
+        let http = url("http", report.map(|report| &report.http));
+        let https = url("https", report.map(|report| &report.https));
+        Self { ingress: http, ingress_tls: https, ..self }
+    }
+}
+
+pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
+    let dir = crate::cli::cluster_dir(verb.dir.as_deref())?;
+    match verb.verb {
+        Some(DevVerb::Stop { clean }) => stop(verb, &dir, clean),
+        None if verb.detach => {
+            let mut args: Vec<OsString> = vec!["dev".into(), "--dir".into(), dir.clone().into()];
+            args.extend(["--docker".into(), verb.docker.clone().into()]);
+            if let Some(source) = &verb.source {
+                args.extend(["--source".into(), source.into()]);
+            }
+            if let Some(value) = clap::ValueEnum::to_possible_value(&verb.writes) {
+                args.extend(["--writes".into(), value.get_name().into()]);
+            }
+            if let Some(value) = clap::ValueEnum::to_possible_value(&verb.on_push) {
+                args.extend(["--on-push".into(), value.get_name().into()]);
+            }
+            let ports =
+                [("--ingress-http", verb.ingress_http), ("--ingress-https", verb.ingress_https)];
+            for (option, port) in ports {
+                args.extend(port.iter().flat_map(|port| [option.into(), port.to_string().into()]));
+            }
+            background::detach(&dir, "dev.log", &args)
+        }
+        None => {
+            let ran = machine::runtime()?.block_on(foreground(verb, &dir));
+            ran.map_err(|e| Error::ours(format!("{e:#}")))
+        }
+    }
+}
+
+async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
+    crate::cli::daemon::log::start();
+    fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
+    let repository = dir.join("repo.git");
+    git::embedded::init(&repository)?;
+    let guarded = git::embedded::guard(&repository, verb.on_push.command(dir)?.as_deref())?;
+    if guarded == git::embedded::HookResult::Foreign {
+        tracing::warn!(event = "another pre-receive hook stays", repository = %repository.display());
+    }
+    let node = machine::node_name()?;
+    let address = address::own_address();
+    let keys = KeyFiles::new(dir.join(PKI));
+    let cluster = NetworkConfig::default().cluster(&machine::random_id());
+    let cluster = cluster.map_err(anyhow::Error::msg)?;
+    make_keys(&keys, &node, address, &cluster)?;
+
+    let source = verb.source.clone();
+    let source = source.unwrap_or_else(|| format!("file://{}", repository.display()));
+    let all = address::all_of(address);
+    let mut config = server_config(source, all);
+    if verb.source.is_some() {
+        let own = own_branch(&config.source).await;
+        config.source.reference.branch = Some(own.unwrap_or_else(|_| OWN_BRANCH.to_owned()));
+    }
+    config.writes = verb.writes.into();
+    let key = seal::own_key(dir).map_err(|e| anyhow::anyhow!("{e}"))?;
+    config.source.decryption.age_key_file = Some(key);
+    // Pods reach the API by the machine's own address: each pod has a loopback of its own.
+    config.advertise = Some(SocketAddr::new(address, 0));
+    let setup = Setup { commands: vec![StateCommand::Configure(cluster)] };
+    let _pid = PidFile::take(dir, PID)?;
+    let mut server = Server::start(dir, &config, Some(setup)).await?;
+    let stop = CancellationToken::new();
+    let mut options = agent_options(dir, &verb.docker, node, address);
+    let api = reachable(server.api);
+    options.servers = vec![api.to_string()];
+    let listen = |port: Option<u16>, usual| match port {
+        Some(port) => SocketAddr::new(all, port),
+        None => free_or_any(all, usual),
+    };
+    let (http, https) = (listen(verb.ingress_http, 80), listen(verb.ingress_https, 443));
+    options.ingress = Some(ingress::Addresses { http, https });
+    let terminated = machine::terminated()?;
+    let starting = Agent::start(options, agent_pages::pages, stop.clone());
+    let agent = tokio::select! {
+        started = starting => started?,
+        () = terminated.clone().cancelled_owned() => {
+            server.stop().await;
+            return Ok(());
+        }
+    };
+    let listener = bind_or_any(AGENT_METRICS_PORT).await?;
+    let endpoints = Endpoints {
+        api: format!("https://{api}"),
+        metrics: format!("http://{}/metrics", server.metrics),
+        agent_metrics: format!("http://{}/metrics", listener.local_addr()?),
+        ..Endpoints::default()
+    };
+    let endpoints = endpoints.with_ingress(agent.ingress().await.as_ref());
+    let serving = supervisor::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
+    let ready =
+        async { agent.health().wait_for(|h| h.session && h.programmed.0 > 0).await.map(drop) };
+    tokio::select! {
+        ready = tokio::time::timeout(Duration::from_secs(READY_SECONDS_MAX), ready) => {
+            ready.context("the agent was not ready in time; see the lines above")??;
+        }
+        () = terminated.clone().cancelled_owned() => {}
+    }
+    // Its agent has made the node by now.
+    let facts = machine::facts(SocketAddr::new(address, server.api.port()))?;
+    server.show(machine::of_server(&facts), server_pages::pages(&facts));
+    let renewals = server.renewals();
+    kubeconfig::write_admin(dir, &endpoints.api).map_err(|e| anyhow::anyhow!("{e}"))?;
+    let text = serde_json::to_string(&endpoints)?;
+    write_private(&dir.join("endpoints.json"), text.as_bytes())?;
+    output::write(format!("{text}\n").as_bytes())?;
+    tracing::info!(event = "ready", dir = %dir.display(), api = endpoints.api);
+
+    let failed = tokio::select! {
+        () = terminated.cancelled_owned() => None,
+        why = server.failed() => Some(why),
+        () = kubeconfig::keep_admin(dir, &endpoints.api, renewals) => None,
+        () = renewal::keep(dir, &agent) => None,
+    };
+    tracing::info!(event = "stopping");
+    agent.stop().await;
+    stop.cancel();
+    serving.await?;
+    server.stop().await;
+    fs::remove_file(dir.join("endpoints.json"))?;
+    failed.map_or(Ok(()), |why| Err(anyhow::Error::msg(why)))
+}
+
+/// Makes the CA and the key of tokens once, and new certificates at each start, so that nothing in
+/// a dev cluster expires.
+fn make_keys(
+    keys: &KeyFiles,
+    node: &NodeName,
+    address: IpAddr,
+    cluster: &ClusterConfig,
+) -> anyhow::Result<()> {
+    let now = machine::now();
+    let ca = match keys.ca() {
+        Ok(ca) => ca,
+        Err(_) => {
+            let ca = Ca::generate("dev", now)?;
+            keys.write_ca(&ca)?;
+            ca
+        }
+    };
+    keys.token_key()?;
+    let names: Vec<String> = ["localhost", "127.0.0.1"]
+        .into_iter()
+        .map(str::to_owned)
+        .chain([node.to_string(), address.to_string()])
+        .collect();
+    keys.write_issued("server", &ca.issue(&server_leaf(&names, Some(cluster)), now)?)?;
+    keys.write_issued("node", &ca.issue(&node_leaf_of(node, vec![address.to_string()]), now)?)?;
+    keys.write_issued("admin", &ca.issue(&admin_leaf(), now)?)?;
+    Ok(())
+}
+
+/// The contents of an administrator's certificate.
+pub(crate) fn admin_leaf() -> Leaf {
+    Leaf {
+        common_name: "kubernetes-admin".to_owned(),
+        organizations: vec!["system:masters".to_owned()],
+        names: Vec::new(),
+        days: 365,
+    }
+}
+
+/// The server listens at `all` addresses: pods cannot reach the loopback of this machine.
+fn server_config(source: String, all: IpAddr) -> ServerConfig {
+    ServerConfig {
+        listen: free_or_any(all, API_PORT),
+        metrics: free_or_any(Ipv4Addr::LOCALHOST.into(), SERVER_METRICS_PORT),
+        source: SourceConfig { url: source, ..SourceConfig::default() },
+        ..ServerConfig::default()
+    }
+}
+
+fn agent_options(dir: &Path, docker: &Path, node: NodeName, address: IpAddr) -> agent::Options {
+    agent::Options {
+        dir: dir.to_owned(),
+        memory: Path::new(RUN).join("dev"),
+        node,
+        address,
+        servers: Vec::new(),
+        docker: docker.to_owned(),
+        bridge: "podbr0".to_owned(),
+        cluster_domain: "cluster.local".to_owned(),
+        resolvers: Resolvers::default(),
+        // There is no other node.
+        tunnel: Tunnel::Never,
+        proxy: ProxyMode::default(),
+        encryption: false,
+        // The servers read logs at this address.
+        listen: SocketAddr::from((address, 0)),
+        labels: [("node-role.kubernetes.io/control-plane".to_owned(), String::new())].into(),
+        static_pods: None,
+        upkeep: upkeep(),
+        ingress: None,
+        // Browsers would insist on HTTPS for the developer's host names, at every port.
+        ingress_options: ingress::Options::default(),
+    }
+}
+
+/// A developer's disk is often nearly full, and its images are the developer's: only memory counts.
+fn upkeep() -> agent::eviction_manager::Rules {
+    let mut rules = agent::eviction_manager::Rules::default();
+    rules.eviction.hard.retain(|signal, _| *signal == Signal::Memory);
+    rules.images.high_percent = 100;
+    rules
+}
+
+/// The usual port, or a free port when another program uses the usual one.
+fn free_or_any(address: IpAddr, port: u16) -> SocketAddr {
+    let usual = SocketAddr::from((address, port));
+    match std::net::TcpListener::bind(usual) {
+        Ok(_) => usual,
+        Err(_) => SocketAddr::from((address, 0)),
+    }
+}
+
+async fn bind_or_any(port: u16) -> std::io::Result<tokio::net::TcpListener> {
+    tokio::net::TcpListener::bind(free_or_any(Ipv4Addr::LOCALHOST.into(), port)).await
+}
+
+/// Ends the process that runs the cluster in `dir`; with `clean`, also removes everything that the
+/// cluster made.
+fn stop(verb: &Verb, dir: &Path, clean: bool) -> Result<(), Error> {
+    let ran = background::stop(dir, PID)?;
+    if !clean {
+        let none = || Error::no(format!("no cluster runs in {}", dir.display()));
+        return if ran { Ok(()) } else { Err(none()) };
+    }
+    let node = machine::node_name().map_err(|e| Error::ours(e.to_string()))?;
+    let options = agent_options(dir, &verb.docker, node, address::own_address());
+    let problems = machine::runtime()?.block_on(agent::clean(&options, agent::ClaimData::Delete));
+    if let Err(error) = fs::remove_dir(RUN) {
+        // Another cluster on this machine may have files there.
+        tracing::debug!(event = "folder stays", path = RUN, %error);
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Error::ours(format!("could not be removed:\n{}", problems.join("\n")))),
+    }
+}

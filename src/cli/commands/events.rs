@@ -1,0 +1,30 @@
+//! `mainstay events`
+
+use crate::{
+    cli::{
+        Common, Error,
+        client::{Client, quoted},
+        output,
+        output::text,
+    },
+    report::EventLine,
+};
+
+/// List recent events, the latest last
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Namespace whose events are listed; all namespaces when absent
+    #[arg(short, long)]
+    namespace: Option<String>,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let path = match &verb.namespace {
+        Some(namespace) => format!("/mainstay/v1/events?namespace={}", quoted(namespace)),
+        None => "/mainstay/v1/events".to_owned(),
+    };
+    let lines: Vec<EventLine> = Client::find(&verb.common)?.get(&path).await?;
+    output::print(verb.common.output, &lines, |lines| text::events(lines))
+}

@@ -1,0 +1,97 @@
+//! `mainstay freeze` and `mainstay thaw`
+
+use std::time::Duration;
+
+use crate::{
+    apiserver::{FreezeReport, FreezeRequest},
+    cli::{Common, Error, client::Client, output},
+};
+
+/// Seconds that the commit may take, together with the commits that are queued before it.
+const COMMIT_SECONDS_MAX: u64 = 70;
+
+/// The default name of a freeze.
+const NAME: &str = "freeze";
+
+/// Hold back changes for a time, by a commit that names the reason
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Length of the freeze: 30m, 2h
+    #[arg(long = "for", value_name = "TIME", value_parser = super::wait::duration)]
+    length: Duration,
+    /// Reason for the freeze, for the people whose commits are held
+    #[arg(long)]
+    reason: String,
+    /// Folder or file whose objects stay as they are; may be given several times
+    #[arg(long = "path")]
+    paths: Vec<String>,
+    /// Namespace whose objects stay as they are; may be given several times
+    #[arg(short, long = "namespace")]
+    namespaces: Vec<String>,
+    /// Source whose commits are held, all sources when absent; may be given several times
+    #[arg(long = "source")]
+    sources: Vec<String>,
+    /// Name of the freeze
+    #[arg(long, default_value = NAME)]
+    name: String,
+    #[command(flatten)]
+    common: Common,
+}
+
+/// End a freeze early, by a commit
+#[derive(clap::Args, Debug)]
+pub(crate) struct Thaw {
+    /// Name of the freeze
+    #[arg(long, default_value = NAME)]
+    name: String,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let request = FreezeRequest {
+        name: verb.name.clone(),
+        seconds: Some(verb.length.as_secs()),
+        reason: verb.reason.clone(),
+        paths: verb.paths.clone(),
+        namespaces: verb.namespaces.clone(),
+        sources: verb.sources.clone(),
+    };
+    let report = ask(&verb.common, &request).await?;
+    let until = report.until.unwrap_or_default();
+    output::say(&format!("frozen until {until}; end it with: {}", thaw_line(&verb.name)));
+    Ok(())
+}
+
+/// The command that ends the freeze of this name.
+fn thaw_line(name: &str) -> String {
+    match name {
+        NAME => "mainstay thaw".to_owned(),
+        name => format!("mainstay thaw --name {name}"),
+    }
+}
+
+pub(crate) async fn thaw(verb: &Thaw) -> Result<(), Error> {
+    let request = FreezeRequest { name: verb.name.clone(), ..FreezeRequest::default() };
+    ask(&verb.common, &request).await.map(drop)
+}
+
+async fn ask(common: &Common, request: &FreezeRequest) -> Result<FreezeReport, Error> {
+    let body = serde_json::to_vec(request).map_err(|e| Error::ours(e.to_string()))?;
+    let client = Client::find(common)?;
+    let report: FreezeReport =
+        client.upload("/mainstay/v1/freeze", body, COMMIT_SECONDS_MAX).await?;
+    output::print(common.output, &report, |report| format!("{}\n", report.commit))?;
+    Ok(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_ends_a_freeze_names_it() {
+        assert_eq!(thaw_line("freeze"), "mainstay thaw");
+        assert_eq!(thaw_line("part"), "mainstay thaw --name part");
+    }
+}

@@ -1,0 +1,57 @@
+//! The man pages: one for the program, and one for each verb.
+
+use std::{collections::BTreeMap, io};
+
+use clap::Command;
+use clap_mangen::Man;
+use roff::{Roff, bold, roman};
+
+use crate::cli::commands::generate::reference;
+
+/// The files and folders of the program, for the page of the program itself.
+const FILES: [(&str, &str); 3] = [
+    ("/var/lib/mainstay/server", "The server's folder where systemd runs the server."),
+    ("/var/lib/mainstay/agent", "The agent's folder."),
+    ("~/.mainstay", "The folder of a cluster where neither --dir nor MAINSTAY_DIR names one."),
+];
+
+/// The pages by the names of their files: `mainstay.1`, `mainstay-server-join.1`.
+pub(super) fn pages(cli: &Command) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let mut cli = cli.clone().disable_help_subcommand(true);
+    cli.build();
+    let source = format!("mainstay {}", cli.get_version().unwrap_or_default());
+    let mut pages = BTreeMap::new();
+    add(&cli, &source, &mut pages)?;
+    let mut more = Roff::new();
+    more.control("SH", ["EXIT STATUS"]);
+    for (code, meaning) in reference::EXIT_CODES {
+        more.control("TP", []).text([bold(code.to_string())]).text([roman(meaning)]);
+    }
+    more.control("SH", ["FILES"]);
+    for (path, meaning) in FILES {
+        more.control("TP", []).text([bold(path)]).text([roman(meaning)]);
+    }
+    more.to_writer(pages.entry("mainstay.1".to_owned()).or_default())?;
+    Ok(pages)
+}
+
+/// Adds the page of a verb, and those of the verbs below it.
+fn add(verb: &Command, source: &str, pages: &mut BTreeMap<String, Vec<u8>>) -> io::Result<()> {
+    let man = Man::new(verb.clone()).source(source).manual("mainstay");
+    let mut page = Vec::new();
+    man.render(&mut page)?;
+    let name = verb.get_bin_name().unwrap_or_default();
+    let mut examples = reference::examples(verb, name).peekable();
+    if examples.peek().is_some() {
+        let mut section = Roff::new();
+        section.control("SH", ["EXAMPLES"]).control("nf", []);
+        for example in examples {
+            section.text([roman(example)]);
+        }
+        section.control("fi", []);
+        section.to_writer(&mut page)?;
+    }
+    pages.insert(man.get_filename(), page);
+    let mut verbs = verb.get_subcommands().filter(|verb| !verb.is_hide_set());
+    verbs.try_for_each(|verb| add(verb, source, pages))
+}

@@ -1,0 +1,205 @@
+//! `mainstay init`: the first server of a cluster.
+
+use std::{
+    ffi::OsString,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use super::{dev::admin_leaf, seal, server, server::CONFIG, token::JoinParts};
+use crate::{
+    cli::{
+        Error,
+        daemon::{address, background, machine},
+        output,
+    },
+    config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
+    controllers::cluster::{
+        token,
+        token::{Role, Token},
+    },
+    kinds::GitReference,
+    pki::{Ca, KeyFiles, private_dir, write_private},
+    server::{OWN_BRANCH, PKI, Setup, check_settings, check_source, own_branch, server_leaf},
+    state::Command,
+};
+
+/// Seconds for which the first token is valid: a day, as with kubeadm.
+const TOKEN_SECONDS: i64 = 86_400;
+
+/// How many nodes may join with the first token: the machines of one rack.
+const TOKEN_JOINS: u32 = 16;
+
+/// Begin a cluster: make its keys, start its first server, print the command with which machines
+/// join
+#[derive(clap::Args, Debug)]
+pub(crate) struct Init {
+    /// Repository to follow: file://, http(s):// or ssh://
+    #[arg(long)]
+    source: Option<String>,
+    /// Branch to follow; the repository's own default branch when absent
+    #[arg(long)]
+    branch: Option<String>,
+    #[command(flatten)]
+    server: First,
+}
+
+/// The arguments of the verbs that start a first server.
+#[derive(clap::Args, Debug)]
+pub(crate) struct First {
+    /// Folder of the server: keys, log, mirror
+    #[arg(long, env = "MAINSTAY_DIR")]
+    dir: Option<PathBuf>,
+    /// Address and port that others dial to reach this server
+    #[arg(long)]
+    pub(crate) advertise: Option<SocketAddr>,
+    /// Configuration file; flags override it
+    #[arg(long)]
+    pub(crate) config: Option<PathBuf>,
+    /// Return when the server is ready and leave it running
+    #[arg(long)]
+    pub(crate) detach: bool,
+}
+
+impl First {
+    /// The folder of the server.
+    pub(crate) fn dir(&self) -> Result<PathBuf, Error> {
+        crate::cli::cluster_dir(self.dir.as_deref())
+    }
+
+    /// The configuration from the file, with `--advertise` applied; other flags are not applied
+    /// yet.
+    pub(crate) fn config(&self) -> Result<ServerConfig, Error> {
+        let mut config = match &self.config {
+            Some(path) => server::read_config(path)?,
+            None => ServerConfig::default(),
+        };
+        server::advertise_at(&mut config, self.advertise, self.config.is_some());
+        Ok(config)
+    }
+}
+
+pub(crate) fn init(verb: &Init) -> Result<(), Error> {
+    let dir = verb.server.dir()?;
+    let keys = KeyFiles::new(dir.join(PKI));
+    if keys.has("server") {
+        let text = format!("{} belongs to a cluster already", dir.display());
+        return Err(Error::yours(text).hint("start its server with `mainstay server`"));
+    }
+    let mut config = verb.server.config()?;
+    if let Some(source) = &verb.source {
+        config.source.url.clone_from(source);
+    }
+    if verb.branch.is_some() {
+        config.source.reference.branch.clone_from(&verb.branch);
+    }
+    if config.source.url.is_empty() {
+        let text = "which repository should the cluster follow?";
+        return Err(Error::yours(text).hint("--source https://git.example.com/team/cluster.git"));
+    }
+    check_source(&config.source).map_err(source_error)?;
+    name_branch(&mut config.source)?;
+    begin(&dir, &config, verb.server.detach)
+}
+
+/// A mistake in the source; only one in its address or branch gets the hint about these.
+fn source_error(error: crate::server::Error) -> Error {
+    let is_address = matches!(error, crate::server::Error::Git(_));
+    let error = Error::yours(format!("{:#}", anyhow::Error::from(error)));
+    let hint = "give a file://, http(s):// or ssh:// address and a plain branch name";
+    if is_address { error.hint(hint) } else { error }
+}
+
+/// Sets the branch, when the configuration names none, to the default branch of the repository.
+/// When the repository does not answer now, the server asks it later.
+pub(crate) fn name_branch(source: &mut SourceConfig) -> Result<(), Error> {
+    if source.reference == GitReference::default() {
+        let own = machine::runtime()?.block_on(own_branch(source));
+        source.reference.branch = Some(own.unwrap_or_else(|_| OWN_BRANCH.to_owned()));
+    }
+    Ok(())
+}
+
+/// Makes the keys of a cluster and starts its first server.
+pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(), Error> {
+    check_settings(config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
+    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
+    let mut config = config.clone();
+    config.source.status_commits_max.get_or_insert(STATUS_COMMITS_MAX);
+    if config.source.decryption.age_key_file.is_none() {
+        let key = seal::own_key(dir)?;
+        let shown = key.display();
+        output::say(&format!(
+            "keep a copy of {shown}: it opens the Secrets that are sealed in Git"
+        ));
+        config.source.decryption.age_key_file = Some(key);
+    }
+    if config.advertise.is_none() {
+        address::question(server::advertised(&config).ip())
+            .iter()
+            .for_each(|text| output::say(text));
+    }
+    let (keys, config) = (KeyFiles::new(dir.join(PKI)), &config);
+    let cluster = config.network.cluster(&machine::random_id()).map_err(Error::yours)?;
+    let ours = |e: crate::pki::Error| Error::ours(e.to_string());
+    let (ca, names) = (write_ca(&keys)?, server::certificate_names(config)?);
+    let issued = ca.issue(&server_leaf(&names, Some(&cluster)), machine::now()).map_err(ours)?;
+    let token = Token::from_random(rand::random());
+    let expires = machine::now().plus_seconds(TOKEN_SECONDS);
+    let create = token::create(&token, TOKEN_JOINS, expires);
+    let create = create.map_err(|e| Error::ours(e.to_string()))?;
+    let parts = JoinParts {
+        server: server::advertised(config).to_string(),
+        token: token.reveal(),
+        ca_hash: ca.hash().map_err(ours)?,
+        role: Role::Node,
+    };
+    server::write_config(dir, config)?;
+    server::write_setup(dir, &Setup { commands: vec![Command::Configure(cluster), create] })?;
+    write_join_parts(dir, &parts)?;
+    // Written last: a folder with these keys counts as a server, and a start that broke off before
+    // can be repeated.
+    keys.write_issued("server", &issued).map_err(ours)?;
+    output::say(&format!("keys and {CONFIG} are in {}", dir.display()));
+    output::say(parts.line().trim_end());
+    output::say("on another server:   what `mainstay token create --for server` prints here");
+    if detach {
+        let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.into()];
+        return background::detach(dir, "server.log", &args);
+    }
+    server::foreground(dir)
+}
+
+/// Makes the CA, the key of tokens and the administrator's keys.
+fn write_ca(keys: &KeyFiles) -> Result<Ca, Error> {
+    let ours = |e: crate::pki::Error| Error::ours(e.to_string());
+    let now = machine::now();
+    let ca = Ca::generate(&machine::random_id(), now).map_err(ours)?;
+    let admin = ca.issue(&admin_leaf(), now).map_err(ours)?;
+    keys.write_ca(&ca).map_err(ours)?;
+    keys.token_key().map_err(ours)?;
+    keys.write_issued("admin", &admin).map_err(ours)?;
+    Ok(ca)
+}
+
+/// Writes the parts of a join as JSON, for scripts that start several machines.
+fn write_join_parts(dir: &Path, parts: &JoinParts) -> Result<(), Error> {
+    let text = serde_json::to_vec_pretty(parts).map_err(|e| Error::ours(e.to_string()))?;
+    let path = dir.join("join.json");
+    write_private(&path, &text).map_err(|e| Error::ours(format!("{}: {e}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wrong_address_gets_the_hint_about_addresses() {
+        let has_hint = |text: &str| {
+            let source: SourceConfig = crate::config::read_yaml(text.as_bytes()).unwrap();
+            source_error(check_source(&source).unwrap_err()).hint.is_some()
+        };
+        assert!(has_hint("url: ftp://git.test/a"));
+        assert!(!has_hint("{url: /srv/a.git, fetchSeconds: 0}"));
+    }
+}

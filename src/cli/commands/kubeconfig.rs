@@ -1,0 +1,125 @@
+//! `mainstay kubeconfig`: gives a person access with kubectl.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::dev::Endpoints;
+use crate::{
+    cli::{Error, daemon::machine, output},
+    pki::{CertifiedKey, KeyFiles, Leaf},
+    server::PKI,
+};
+
+/// The administrator's kubeconfig in a cluster's folder.
+const ADMIN: &str = "kubeconfig";
+
+/// Make a kubeconfig for a user, on a machine that has the cluster's CA
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Folder of the server, with the CA's key
+    #[arg(long, env = "MAINSTAY_DIR")]
+    dir: Option<PathBuf>,
+    /// Name of the user
+    #[arg(long)]
+    user: String,
+    /// Group that the user is in; may be given several times
+    #[arg(long = "group")]
+    groups: Vec<String>,
+    /// Days until the certificate expires
+    #[arg(long, default_value_t = 365)]
+    days: i64,
+    /// Address at which the user reaches the cluster; when absent, the loopback address
+    #[arg(long)]
+    server: Option<String>,
+}
+
+pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
+    let dir = crate::cli::cluster_dir(verb.dir.as_deref())?;
+    if verb.user.is_empty() || verb.days < 1 {
+        return Err(Error::yours("give a non-empty --user and at least --days 1"));
+    }
+    let keys = KeyFiles::new(dir.join(PKI));
+    let ca = keys.ca().map_err(|e| {
+        Error::yours(format!("there is no CA in {}: {e}", dir.display()))
+            .hint("run this on a server, or name its folder with --dir")
+    })?;
+    let leaf = Leaf {
+        common_name: verb.user.clone(),
+        organizations: verb.groups.clone(),
+        names: Vec::new(),
+        days: verb.days,
+    };
+    let issued = ca.issue(&leaf, machine::now()).map_err(|e| Error::ours(e.to_string()))?;
+    let server = match &verb.server {
+        Some(server) => server.clone(),
+        None => own_address(&dir)?,
+    };
+    let roots = keys.ca_certificate().map_err(|e| Error::ours(e.to_string()))?;
+    output::write(text(&server, &roots, &issued, &verb.user)?.as_bytes())
+        .map_err(|e| Error::ours(e.to_string()))
+}
+
+/// The address that the server in a folder has written down.
+fn own_address(dir: &Path) -> Result<String, Error> {
+    let path = dir.join("endpoints.json");
+    let missing = |e: String| {
+        Error::yours(format!("{}: {e}", path.display()))
+            .hint("start the server, or say where it is with --server https://HOST:6443")
+    };
+    let bytes = std::fs::read(&path).map_err(|e| missing(e.to_string()))?;
+    let endpoints: Endpoints =
+        serde_json::from_slice(&bytes).map_err(|e| missing(e.to_string()))?;
+    Ok(endpoints.api)
+}
+
+/// Writes the administrator's kubeconfig into a cluster's folder, again at each start, with the
+/// newest certificate.
+pub(crate) fn write_admin(dir: &Path, server: &str) -> Result<(), Error> {
+    let keys = KeyFiles::new(dir.join(PKI));
+    let read = keys.ca_certificate().and_then(|ca| Ok((ca, keys.issued("admin")?)));
+    let (ca, admin) = read.map_err(|e| Error::ours(e.to_string()))?;
+    let text = text(server, &ca, &admin, "kubernetes-admin")?;
+    machine::write(&dir.join(ADMIN), text.as_bytes())
+}
+
+/// Writes the administrator's kubeconfig again whenever the server's keys are replaced; never
+/// returns.
+pub(crate) async fn keep_admin(
+    dir: &Path,
+    address: &str,
+    mut renewals: watch::Receiver<Arc<rustls::ServerConfig>>,
+) {
+    while renewals.changed().await.is_ok() {
+        if let Err(error) = write_admin(dir, address) {
+            tracing::warn!(event = "kubeconfig not written", %error);
+        }
+    }
+    std::future::pending().await
+}
+
+/// A kubeconfig that contains its keys and certificates.
+fn text(server: &str, ca: &str, issued: &CertifiedKey, user: &str) -> Result<String, Error> {
+    let encoded = |pem: &str| BASE64_STANDARD.encode(pem);
+    let config = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "mainstay",
+        "clusters": [{
+            "name": "mainstay",
+            "cluster": { "server": server, "certificate-authority-data": encoded(ca) },
+        }],
+        "users": [{
+            "name": user,
+            "user": {
+                "client-certificate-data": encoded(&issued.certificate),
+                "client-key-data": encoded(&issued.key),
+            },
+        }],
+        "contexts": [{ "name": "mainstay", "context": { "cluster": "mainstay", "user": user } }],
+    });
+    serde_yaml::to_string(&config).map_err(|e| Error::ours(e.to_string()))
+}

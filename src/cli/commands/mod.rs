@@ -1,0 +1,36 @@
+//! The subcommands, one module each.
+
+pub(crate) mod adopt;
+pub(crate) mod agent;
+pub(crate) mod approve;
+pub(crate) mod backup;
+pub(crate) mod bootstrap;
+pub(crate) mod check;
+pub(crate) mod dev;
+pub(crate) mod diff;
+pub(crate) mod events;
+pub(crate) mod freeze;
+pub(crate) mod generate;
+pub(crate) mod history;
+pub(crate) mod init;
+pub(crate) mod keys;
+pub(crate) mod kubeconfig;
+pub(crate) mod logs;
+pub(crate) mod members;
+pub(crate) mod plan;
+pub(crate) mod promote;
+pub(crate) mod rebalance;
+pub(crate) mod receive;
+pub(crate) mod rollback;
+pub(crate) mod seal;
+pub(crate) mod server;
+pub(crate) mod sim;
+pub(crate) mod status;
+pub(crate) mod token;
+pub(crate) mod top;
+pub(crate) mod tree;
+pub(crate) mod ui;
+pub(crate) mod vet;
+pub(crate) mod volume;
+pub(crate) mod wait;
+pub(crate) mod why;

@@ -1,0 +1,34 @@
+//! `mainstay plan <rev>`
+
+use crate::{
+    cli::{
+        Common, Error,
+        client::{Client, quoted},
+        output,
+    },
+    model::text::count_of,
+    report::{PlanReport, plan_text},
+};
+
+/// Show the changes that a revision of the repository would make
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Branch, tag or commit of the repository that the cluster follows
+    revision: String,
+    /// Merge the revision into the commit that runs first, as for a plan note on a branch
+    #[arg(long)]
+    merged: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let (revision, merged) = (quoted(&verb.revision), verb.merged);
+    let path = format!("/mainstay/v1/plan?revision={revision}&merged={merged}");
+    let report: PlanReport = Client::find(&verb.common)?.get(&path).await?;
+    output::print(verb.common.output, &report, plan_text)?;
+    match report.problems.len() {
+        0 => Ok(()),
+        n => Err(Error::no(format!("it would be refused: {}", count_of(n, "problem")))),
+    }
+}

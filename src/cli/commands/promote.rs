@@ -1,0 +1,27 @@
+//! `mainstay promote <branch>`
+
+use crate::{
+    apiserver::talk::RollbackReport,
+    cli::{
+        Common, Error,
+        client::{Client, quoted},
+        output,
+    },
+};
+
+/// Merge a branch into the branch that the cluster follows, by fast-forward if possible
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Branch, tag or commit to promote
+    revision: String,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let path = format!("/mainstay/v1/promote?revision={}", quoted(&verb.revision));
+    let report: RollbackReport = Client::find(&verb.common)?.post(&path).await?;
+    output::print(verb.common.output, &report, |report| format!("{}\n", report.commit))?;
+    output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));
+    Ok(())
+}

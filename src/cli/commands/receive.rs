@@ -1,0 +1,156 @@
+//! `mainstay receive`: checks a push for a `pre-receive` hook.
+
+use std::{
+    io::{BufRead, Write},
+    path::PathBuf,
+};
+
+use crate::{
+    cli::{Common, Error, Kind, client::Client},
+    git::{self, PUSH_BYTES_MAX},
+    model::{CommitId, text::count_of},
+    report::{PlanReport, plan_text},
+};
+
+/// Seconds that a push waits for the cluster's answer. After that the push is accepted: a cluster
+/// that cannot be reached must not keep people from committing.
+const ANSWER_SECONDS_MAX: u64 = 30;
+
+/// Most lines of a plan that are shown to the person who pushes.
+const LINES_MAX: usize = 60;
+
+/// The id that Git writes for a missing ref.
+const NOTHING: &str = "0000000000000000000000000000000000000000";
+
+/// Check a push in a pre-receive hook: print its changes, and refuse the push when the cluster
+/// would refuse it
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// The branch that the cluster follows
+    #[arg(long, default_value = "main")]
+    branch: String,
+    /// Print the problems, but accept the push
+    #[arg(long)]
+    warn: bool,
+    #[command(flatten)]
+    common: Common,
+}
+
+/// One line of the hook's input.
+#[derive(Debug, PartialEq, Eq)]
+struct Update {
+    old: Option<CommitId>,
+    new: CommitId,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let lines = std::io::stdin().lock().lines().map_while(Result::ok);
+    let wanted = format!("refs/heads/{}", verb.branch);
+    let Some(update) = lines.filter_map(|line| update(&line, &wanted)).last() else {
+        return Ok(());
+    };
+    let plan = match judge(verb, &update).await {
+        Ok(plan) => plan,
+        Err(why) => {
+            say(&format!("{why}\nit is judged once it is pushed: see mainstay status\n"));
+            return Ok(());
+        }
+    };
+    say(&bounded(&plan_text(&plan)));
+    match plan.problems.len() {
+        0 => Ok(()),
+        _ if verb.warn => {
+            say("the cluster will refuse this commit\n");
+            Ok(())
+        }
+        _ => Err(Error { kind: Kind::No, message: refusal(plan.problems.len()), hint: None }),
+    }
+}
+
+fn refusal(problems: usize) -> String {
+    let problems = count_of(problems, "problem");
+    format!("the cluster would refuse this commit: {problems}; mend it and push again")
+}
+
+/// The update of the wanted branch in a line; `None` for another branch, and when the branch is
+/// deleted.
+fn update(line: &str, wanted: &str) -> Option<Update> {
+    let mut words = line.split(' ');
+    let (old, new, reference) = (words.next()?, words.next()?, words.next()?);
+    if reference != wanted || new == NOTHING {
+        return None;
+    }
+    Some(Update {
+        old: CommitId::parse(old).filter(|_| old != NOTHING),
+        new: CommitId::parse(new)?,
+    })
+}
+
+/// Asks the cluster for the plan of a push; the error says why there is no plan.
+async fn judge(verb: &Verb, update: &Update) -> Result<PlanReport, String> {
+    let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
+    let dir = path("GIT_DIR").unwrap_or_else(|| PathBuf::from("."));
+    let packed = git::pack_push(
+        &dir,
+        path("GIT_QUARANTINE_PATH").as_deref(),
+        update.old.as_ref(),
+        &update.new,
+    );
+    let pack = match packed {
+        Ok(pack) => pack,
+        Err(git::Error::Oversized { .. }) => {
+            return Err(format!("it is larger than {} MiB", PUSH_BYTES_MAX >> 20));
+        }
+        Err(error) => return Err(format!("it cannot be read: {error}")),
+    };
+    let old = update.old.as_ref().map(|old| format!("&old={old}")).unwrap_or_default();
+    let path = format!("/mainstay/v1/receive?new={}{old}", update.new);
+    let client = Client::find(&verb.common).map_err(|e| e.message)?;
+    client.upload(&path, pack, ANSWER_SECONDS_MAX).await.map_err(|e| e.message)
+}
+
+/// The first lines of a plan, and the number of the others.
+fn bounded(text: &str) -> String {
+    let count = text.lines().count();
+    let mut kept: String = text.lines().take(LINES_MAX).map(|line| format!("{line}\n")).collect();
+    if count > LINES_MAX {
+        kept += &format!("… and {} more lines\n", count - LINES_MAX);
+    }
+    kept
+}
+
+/// Prints a message that Git shows to the person who pushes, each line behind `remote:`. A closed
+/// stderr is ignored: nobody could read a message about it.
+fn say(text: &str) {
+    let lines: String = text.lines().map(|line| format!("mainstay: {line}\n")).collect();
+    drop(std::io::stderr().write_all(crate::model::text::printable(&lines).as_bytes()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_move_of_the_branch_is_judged() {
+        let (a, b) = ("a".repeat(40), "b".repeat(40));
+        let of = |old: &str, new: &str, name: &str| {
+            update(&format!("{old} {new} refs/heads/{name}"), "refs/heads/main")
+        };
+        let parsed = |id: &str| CommitId::parse(id).unwrap();
+        assert_eq!(of(&a, &b, "main"), Some(Update { old: Some(parsed(&a)), new: parsed(&b) }));
+        assert_eq!(of(NOTHING, &b, "main"), Some(Update { old: None, new: parsed(&b) }));
+        assert_eq!(of(&a, NOTHING, "main"), None, "it is deleted");
+        assert_eq!(of(&a, &b, "next"), None);
+        assert_eq!(of(&a, &b, "mainstay/status"), None);
+        assert_eq!(update("nonsense", "refs/heads/main"), None);
+    }
+
+    #[test]
+    fn a_long_plan_is_cut_with_a_word() {
+        let long: String = (0..100).map(|n| format!("+ line {n}\n")).collect();
+        let shown = bounded(&long);
+        assert_eq!(shown.lines().count(), LINES_MAX + 1);
+        assert!(shown.ends_with("… and 40 more lines\n"));
+        assert_eq!(bounded("one\n"), "one\n");
+    }
+}

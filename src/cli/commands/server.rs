@@ -1,0 +1,426 @@
+//! `mainstay server`: one control-plane replica.
+
+use std::{
+    ffi::OsString,
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    dev::{Endpoints, admin_leaf},
+    kubeconfig, members,
+    seal::OWN_KEY,
+};
+use crate::{
+    cli::{
+        Common, Error, Format,
+        daemon::{
+            address, background, background::PidFile, joining::JoinClient, machine, server_pages,
+        },
+        output,
+        output::progress::Progress,
+    },
+    config::{ServerConfig, read_yaml},
+    pki,
+    pki::{Ca, CertifiedKey, KeyFiles, Request, TokenKey, private_dir},
+    server::{
+        JoinAnswer, JoinRequest, JoinRole, MemberRequest, PKI, Server, Setup, check_settings,
+        join_settings,
+    },
+};
+
+/// The server's configuration file in its folder.
+pub(crate) const CONFIG: &str = "server.yaml";
+
+/// The first commands of a new cluster; the file is removed after the first start.
+const SETUP: &str = "setup.json";
+
+/// The server that is asked for membership; the file is removed once this server is a member.
+const JOINING: &str = "joining.json";
+
+const PID: &str = "server.pid";
+
+/// Seconds that a server may take until it knows a leader.
+const READY_SECONDS_MAX: u64 = 60;
+
+/// Run a control-plane server
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Folder of the server: keys, log, mirror
+    #[arg(long, env = "MAINSTAY_DIR", global = true)]
+    dir: Option<PathBuf>,
+    /// Return when the server is ready and leave it running
+    #[arg(long, global = true)]
+    detach: bool,
+    /// Start once on a damaged log that no other server can repair, without its lost entries:
+    /// acknowledged writes may be gone
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(subcommand)]
+    verb: Option<ServerVerb>,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum ServerVerb {
+    /// Join the servers of a cluster and run
+    Join {
+        /// Address and port of a server of the cluster
+        server: String,
+        /// Token that `mainstay token create --for server` printed
+        #[arg(long)]
+        token: String,
+        /// Hash of the CA's key, printed with the token
+        #[arg(long)]
+        ca_hash: String,
+        /// Address and port that others dial to reach this server
+        #[arg(long)]
+        advertise: Option<SocketAddr>,
+        /// Configuration file; the source and the cluster-wide settings that it omits are taken
+        /// from the cluster
+        #[arg(long)]
+        config: Option<PathBuf>,
+        /// Take the place of this lost server: its address or id, as `mainstay server list` prints
+        /// them
+        #[arg(long, value_name = "SERVER")]
+        replace: Option<String>,
+    },
+    /// Stop the server that runs in the folder
+    Stop,
+    /// List the servers with their states, and how many more may be lost
+    List {
+        /// Format of the output
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: Format,
+    },
+    /// Remove a lost server from the cluster
+    Remove {
+        /// Address or id of the server, as `mainstay server list` prints them
+        server: String,
+        /// Format of the output
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: Format,
+    },
+}
+
+pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
+    let dir = crate::cli::cluster_dir(verb.dir.as_deref())?;
+    match &verb.verb {
+        Some(ServerVerb::Stop) => {
+            return match background::stop(&dir, PID)? {
+                true => Ok(()),
+                false => Err(Error::no(format!("no server runs in {}", dir.display()))),
+            };
+        }
+        Some(ServerVerb::List { output }) => {
+            let common = Common { dir: Some(dir), output: *output };
+            return machine::runtime()?.block_on(members::list(&common));
+        }
+        Some(ServerVerb::Remove { server, output }) => {
+            let common = Common { dir: Some(dir), output: *output };
+            return machine::runtime()?.block_on(members::remove(&common, server));
+        }
+        Some(ServerVerb::Join { server, token, ca_hash, advertise, config, replace }) => {
+            let mut own = match config {
+                Some(path) => read_config(path)?,
+                None => ServerConfig::default(),
+            };
+            advertise_at(&mut own, *advertise, config.is_some());
+            let joining = Joining { server: server.clone(), replaces: replace.clone() };
+            machine::runtime()?.block_on(join(&dir, &joining, token, ca_hash, own))?;
+        }
+        None => {}
+    }
+    if verb.detach {
+        let mut args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];
+        if verb.accept_loss {
+            args.push("--accept-loss".into());
+        }
+        return background::detach(&dir, "server.log", &args);
+    }
+    crate::cli::daemon::log::start();
+    machine::runtime()?.block_on(serve(&dir, verb.accept_loss))
+}
+
+/// Runs the server of a folder until the process is asked to end.
+pub(crate) fn foreground(dir: &Path) -> Result<(), Error> {
+    crate::cli::daemon::log::start();
+    machine::runtime()?.block_on(serve(dir, false))
+}
+
+/// The server that a new server asks for membership.
+#[derive(Serialize, Deserialize)]
+struct Joining {
+    server: String,
+    /// The lost member whose place the new one takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replaces: Option<String>,
+}
+
+async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
+    let mut config = read_config(&dir.join(CONFIG))?;
+    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
+    config.accept_loss = accept_loss;
+    config.listen = address::listen_for(advertised(&config).ip(), config.listen);
+    let setup: Option<Setup> = read_json(&dir.join(SETUP))?;
+    let _pid = PidFile::take(dir, PID)?;
+    let terminated = machine::terminated().map_err(|e| Error::ours(e.to_string()))?;
+    let ours = |e: crate::server::Error| Error::ours(format!("{:#}", anyhow::Error::from(e)));
+    if accept_loss {
+        crate::server::accept_loss(dir, &config).await.map_err(ours)?;
+    }
+    let mut server = Server::start(dir, &config, setup).await.map_err(ours)?;
+    let facts = machine::facts(advertised(&config)).map_err(|e| Error::ours(format!("{e:#}")))?;
+    server.show(machine::of_server(&facts), server_pages::pages(&facts));
+    remove(&dir.join(SETUP))?;
+    let ready = async {
+        if let Some(joining) = read_json::<Joining>(&dir.join(JOINING))? {
+            become_member(dir, &config, &server, &joining).await?;
+            remove(&dir.join(JOINING))?;
+        }
+        let mut roles = server.store().roles();
+        let led = roles.wait_for(|role| role.leader.is_some());
+        let limit = Duration::from_secs(READY_SECONDS_MAX);
+        match tokio::time::timeout(limit, led).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) => Err(Error::ours("the log has stopped; see the lines above")),
+            Err(_) => {
+                tracing::warn!(event = "no leader yet", seconds = READY_SECONDS_MAX);
+                Ok(())
+            }
+        }
+    };
+    let ready = tokio::select! {
+        ready = ready => ready,
+        () = terminated.clone().cancelled_owned() => Ok(()),
+    };
+    if let Err(error) = ready {
+        server.stop().await;
+        return Err(error);
+    }
+    let endpoints = Endpoints {
+        api: format!("https://{}", reachable(server.api)),
+        metrics: format!("http://{}/metrics", server.metrics),
+        ..Endpoints::default()
+    };
+    let (own, renewals) = (format!("https://{}", advertised(&config)), server.renewals());
+    kubeconfig::write_admin(dir, &own)?;
+    let text = serde_json::to_string(&endpoints).map_err(|e| Error::ours(e.to_string()))?;
+    machine::write(&dir.join("endpoints.json"), text.as_bytes())?;
+    output::write(format!("{text}\n").as_bytes())?;
+    tokio::select! {
+        () = terminated.cancelled_owned() => {}
+        why = server.failed() => {
+            server.stop().await;
+            return Err(Error::ours(why));
+        }
+        () = kubeconfig::keep_admin(dir, &own, renewals) => {}
+    }
+    tracing::info!(event = "stopping");
+    server.stop().await;
+    Ok(())
+}
+
+/// The address for clients on this machine: loopback instead of a wildcard.
+pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
+    match address.ip().is_unspecified() {
+        true => SocketAddr::from(([127, 0, 0, 1], address.port())),
+        false => address,
+    }
+}
+
+async fn become_member(
+    dir: &Path,
+    config: &ServerConfig,
+    server: &Server,
+    joining: &Joining,
+) -> Result<(), Error> {
+    let keys = KeyFiles::new(dir.join(PKI));
+    let ours = |e: pki::Error| Error::ours(e.to_string());
+    let ca = keys.ca_certificate().map_err(ours)?;
+    let issued = keys.issued("server").map_err(ours)?;
+    let tls = pki::client(&ca, &issued, b"http/1.1").map_err(ours)?;
+    let client = JoinClient { address: joining.server.clone(), tls };
+    let request = MemberRequest {
+        id: server.store().id(),
+        address: advertised(config),
+        replaces: joining.replaces.clone(),
+    };
+    let members: Vec<String> = client.post("/mainstay/v1/members", &request).await?;
+    tracing::info!(event = "member", members = members.join(" "));
+    Ok(())
+}
+
+/// Gets a certificate for the server's key and writes the files that the server needs to run.
+async fn join(
+    dir: &Path,
+    joining: &Joining,
+    token: &str,
+    ca_hash: &str,
+    mut config: ServerConfig,
+) -> Result<(), Error> {
+    let keys = KeyFiles::new(dir.join(PKI));
+    if keys.has("server") {
+        let text = format!("{} belongs to a cluster already", dir.display());
+        return Err(Error::yours(text).hint("start its server with `mainstay server`"));
+    }
+    // Before the token is used up.
+    check_settings(&config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
+    let ours = |e: pki::Error| Error::ours(e.to_string());
+    let request = Request::new().map_err(ours)?;
+    let names = certificate_names(&config)?;
+    let body = JoinRequest {
+        token: token.to_owned(),
+        csr: request.csr.clone(),
+        role: JoinRole::Server(names),
+    };
+    let server = &joining.server;
+    let progress = Progress::begin(&format!("joining at {server}"));
+    let answer: JoinAnswer =
+        JoinClient::pinned(server, ca_hash)?.post("/mainstay/v1/join", &body).await?;
+    drop(progress);
+    let key = answer.ca_key.ok_or_else(|| Error::ours("the answer holds no CA key"))?;
+    let ca = Ca::from_pem(&answer.ca_certificate, &key).map_err(ours)?;
+    let token_key = answer.token_key.ok_or_else(|| {
+        let text = "the server is too old to share its token key";
+        Error::no(text).hint("update the servers of the cluster first")
+    })?;
+    let token_key = TokenKey::from_pem(&token_key).map_err(ours)?;
+    let admin = ca.issue(&admin_leaf(), machine::now()).map_err(ours)?;
+    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
+    if config.source.url.is_empty() {
+        config.source = answer.source.unwrap_or_default();
+        // The other server's path of the key is not a path of this machine.
+        config.source.decryption.age_key_file.take_if(|_| answer.age_key.is_some());
+    }
+    if let Some(settings) = answer.settings {
+        let warnings = join_settings(dir, &mut config, settings);
+        let warnings =
+            warnings.map_err(|e| Error::ours(format!("{:#}", anyhow::Error::from(e))))?;
+        warnings.iter().for_each(|warning| output::say(&format!("warning: {warning}")));
+    }
+    let own_key = &mut config.source.decryption.age_key_file;
+    if let Some(key) = answer.age_key.filter(|_| own_key.is_none()) {
+        let path = dir.join(OWN_KEY);
+        machine::write(&path, key.as_bytes())?;
+        *own_key = Some(path);
+    }
+    keys.write_ca(&ca).map_err(ours)?;
+    keys.write_ca_certificate(&answer.ca_certificate).map_err(ours)?;
+    keys.write_token_key(&token_key).map_err(ours)?;
+    keys.write_issued("admin", &admin).map_err(ours)?;
+    let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
+    write_config(dir, &config)?;
+    let text = serde_json::to_vec(joining).map_err(|e| Error::ours(e.to_string()))?;
+    machine::write(&dir.join(JOINING), &text)?;
+    keys.write_issued("server", &issued).map_err(ours)
+}
+
+/// The address at which others dial this server: the configured address, or else the address from
+/// which this machine reaches others.
+pub(crate) fn advertised(config: &ServerConfig) -> SocketAddr {
+    config.advertise.unwrap_or_else(|| match config.listen.ip().is_unspecified() {
+        true => SocketAddr::new(address::own_address(), config.listen.port()),
+        false => config.listen,
+    })
+}
+
+/// The names and addresses for which the server's certificate is valid.
+pub(crate) fn certificate_names(config: &ServerConfig) -> Result<Vec<String>, Error> {
+    let host = machine::node_name().map_err(|e| Error::ours(e.to_string()))?;
+    let usual = ["localhost", "127.0.0.1", "::1"];
+    let mut names: Vec<String> = usual.into_iter().map(str::to_owned).collect();
+    names.extend([host.to_string(), advertised(config).ip().to_string()]);
+    names.extend(config.names.iter().cloned());
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
+/// Sets the address at which others reach the server. The server also listens on the port of this
+/// address when no configuration file names another port.
+///
+/// An address that this machine does not have belongs to a proxy or router that forwards
+/// connections: then only the user knows the port that the connections are forwarded to.
+pub(crate) fn advertise_at(config: &mut ServerConfig, at: Option<SocketAddr>, is_said: bool) {
+    let Some(at) = at else { return };
+    config.advertise = Some(at);
+    if at.port() == 0 || at.port() == config.listen.port() {
+        return;
+    }
+    let is_ours = std::net::TcpListener::bind((at.ip(), 0)).is_ok();
+    if is_ours && !is_said {
+        config.listen.set_port(at.port());
+        return;
+    }
+    output::say(&format!(
+        "the server listens on port {} and says that it is reached at {at}: set `listen` in \
+         {CONFIG} when nothing passes connections on",
+        config.listen.port()
+    ));
+}
+
+/// Reads a server's configuration; an unknown field is an error with its line.
+pub(crate) fn read_config(path: &Path) -> Result<ServerConfig, Error> {
+    let wrong = |e: String| Error::yours(format!("{}: {e}", path.display()));
+    let bytes = fs::read(path).map_err(|e| {
+        wrong(e.to_string())
+            .hint("`mainstay init` begins a cluster, `mainstay server join` joins one")
+    })?;
+    read_yaml(&bytes).map_err(wrong)
+}
+
+/// Writes a server's configuration.
+pub(crate) fn write_config(dir: &Path, config: &ServerConfig) -> Result<(), Error> {
+    let mut config = config.clone();
+    config.advertise = Some(advertised(&config));
+    let text = serde_yaml::to_string(&config).map_err(|e| Error::ours(e.to_string()))?;
+    machine::write(&dir.join(CONFIG), text.as_bytes())
+}
+
+/// Writes the first commands of a new cluster, which the first start reads and removes.
+pub(crate) fn write_setup(dir: &Path, setup: &Setup) -> Result<(), Error> {
+    let text = serde_json::to_vec(setup).map_err(|e| Error::ours(e.to_string()))?;
+    machine::write(&dir.join(SETUP), &text)
+}
+
+fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
+    let wrong = |e: String| Error::ours(format!("{}: {e}", path.display()));
+    match fs::read(path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|e| wrong(e.to_string())),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(wrong(e.to_string())),
+    }
+}
+
+fn remove(path: &Path) -> Result<(), Error> {
+    match fs::remove_file(path) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
+            Err(Error::ours(format!("{}: {e}", path.display())))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What must not happen: a kubeconfig with a port on which no server listens.
+    #[test]
+    fn a_server_listens_where_it_says_that_it_is_reached() {
+        let port = |at: &str, is_said: bool| {
+            let mut config = ServerConfig::default();
+            advertise_at(&mut config, Some(at.parse().unwrap()), is_said);
+            assert_eq!(config.advertise.unwrap().to_string(), at);
+            config.listen.port()
+        };
+        assert_eq!(port("127.0.0.1:17443", false), 17443);
+        assert_eq!(port("127.0.0.1:17443", true), 6443, "the file says where it listens");
+        assert_eq!(port("192.0.2.1:443", false), 6443, "somebody else passes connections on");
+        assert_eq!(port("127.0.0.1:0", false), 6443);
+    }
+}

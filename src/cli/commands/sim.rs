@@ -1,0 +1,116 @@
+//! `mainstay sim`
+
+use std::{
+    sync::{Mutex, PoisonError},
+    thread,
+    time::{Duration, Instant},
+};
+
+use crate::{
+    cli::{Error, output},
+    sim::{self, Coverage, Failure},
+};
+
+/// Longest time for which the script of a failure is made shorter.
+const SHORTEN_MAX: Duration = Duration::from_secs(300);
+
+/// Run random simulated clusters and look for a broken guarantee
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// The first seed
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Number of seeds, one after the other
+    #[arg(long, default_value_t = 1)]
+    seeds: u64,
+    /// Virtual minutes of commits and faults for each seed
+    #[arg(long, default_value_t = 10.0)]
+    minutes: f64,
+    /// Hours for which seeds run, on all processors; each failure is printed as a short script, and
+    /// at the end what the clusters went through
+    #[arg(long, conflicts_with = "seeds")]
+    hours: Option<f64>,
+}
+
+pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
+    let not_a_time =
+        |_| Error::yours(format!("--minutes {} is not a length of time", verb.minutes));
+    let each = Duration::try_from_secs_f64(verb.minutes * 60.0).map_err(not_a_time)?;
+    if let Some(hours) = verb.hours {
+        return run_for(verb, each, hours);
+    }
+    for seed in verb.seed..verb.seed.saturating_add(verb.seeds) {
+        match sim::random(seed, each, None) {
+            Ok(summary) => output::write(format!("{summary}\n").as_bytes())?,
+            Err(failure) => {
+                let again = format!("mainstay sim --seed {seed} --minutes {}", verb.minutes);
+                let text = format!("{failure}\n\nthe last steps:\n{}", failure.steps());
+                return Err(Error::no(text).hint(format!("again: {again}")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// What all threads have found.
+#[derive(Default)]
+struct Total {
+    /// The number of seeds that some thread has taken.
+    seeds: u64,
+    failures: u64,
+    coverage: Coverage,
+}
+
+fn run_for(verb: &Verb, each: Duration, hours: f64) -> Result<(), Error> {
+    let begun = Instant::now();
+    let span = Duration::try_from_secs_f64(hours * 3600.0).ok();
+    let end = span.and_then(|span| begun.checked_add(span));
+    let end =
+        end.ok_or_else(|| Error::yours(format!("--hours {hours} is not a length of time")))?;
+    let total = Mutex::new(Total::default());
+    let work = || {
+        while Instant::now() < end {
+            let seed = {
+                let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
+                total.seeds += 1;
+                verb.seed.saturating_add(total.seeds - 1)
+            };
+            let ended = sim::random(seed, each, None);
+            if let Err(failure) = &ended {
+                output::write(script_of(failure, end).as_bytes())?;
+            }
+            let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
+            match ended {
+                Ok(summary) => total.coverage.add(&summary.coverage),
+                Err(_) => total.failures += 1,
+            }
+        }
+        Ok::<(), Error>(())
+    };
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        let running: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        running.into_iter().try_for_each(|thread| match thread.join() {
+            Ok(ended) => ended,
+            Err(panic) => std::panic::resume_unwind(panic),
+        })
+    })?;
+    let Total { seeds, failures, coverage } =
+        total.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let seconds = begun.elapsed().as_secs_f64();
+    let rate = seeds as f64 / seconds;
+    let text = format!("{seeds} seeds in {seconds:.0} s: {rate:.1} a second\n{coverage}");
+    output::write(text.as_bytes())?;
+    match failures {
+        0 => Ok(()),
+        _ => Err(Error::no(format!("{failures} of {seeds} seeds broke a guarantee"))),
+    }
+}
+
+/// A failure as a script that `tests/scripts` can keep. It is made shorter until `end` at most.
+fn script_of(failure: &Failure, end: Instant) -> String {
+    let what = failure.what.replace('\n', "\n# ");
+    let until = end.min(Instant::now() + SHORTEN_MAX);
+    let script = failure.shortened(|| Instant::now() < until);
+    format!("# seed {}: {what}\n{script}\n", failure.seed)
+}

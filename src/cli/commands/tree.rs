@@ -1,0 +1,24 @@
+//! `mainstay tree`
+
+use crate::{
+    cli::{Common, Error, client::Client, output},
+    report::{TreeReport, tree_svg, tree_text},
+};
+
+/// Show the commit that runs, its objects, and the objects that these control, down to the pods
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    #[command(flatten)]
+    common: Common,
+    /// Print a drawing, as an SVG file, instead of text
+    #[arg(long, conflicts_with = "output")]
+    svg: bool,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let report: TreeReport = Client::find(&verb.common)?.get("/mainstay/v1/tree").await?;
+    if verb.svg {
+        return output::write(tree_svg(&report).as_bytes());
+    }
+    output::print(verb.common.output, &report, tree_text)
+}

@@ -1,0 +1,120 @@
+//! `mainstay ui`: the web page of the cluster, as the user of this folder.
+//!
+//! In: requests of a browser on this machine. Out: the answers of the cluster's servers, which get
+//! the user's certificate; the browser needs none. [`guard`] decides who gets in, and [`forward`]
+//! asks the servers. Never here: content of the page.
+
+mod forward;
+mod guard;
+
+use std::{
+    io::Write as _,
+    process::{Command, Stdio},
+    sync::Arc,
+};
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{StatusCode, header},
+    response::{Html, IntoResponse, Redirect, Response},
+};
+use tempfile::NamedTempFile;
+use tokio::net::TcpListener;
+
+use self::{
+    forward::Servers,
+    guard::{Guard, Verdict},
+};
+use crate::cli::{Error, client::access::Access, daemon::machine, output};
+
+/// Open the cluster's web page in the browser
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    #[command(flatten)]
+    access: Access,
+    /// Port on 127.0.0.1; a free one when absent
+    #[arg(long)]
+    port: Option<u16>,
+    /// Only print the address
+    #[arg(long)]
+    no_browser: bool,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let servers = Servers::of(verb.access.client()?).await?;
+    let taken = |e: std::io::Error| {
+        Error::yours(format!("cannot listen on 127.0.0.1:{}: {e}", verb.port.unwrap_or_default()))
+            .hint("choose another --port, or leave it out")
+    };
+    let listener =
+        TcpListener::bind(("127.0.0.1", verb.port.unwrap_or_default())).await.map_err(taken)?;
+    let port = listener.local_addr().map_err(taken)?.port();
+    let stop = machine::terminated().map_err(|e| Error::ours(e.to_string()))?;
+    let name = format!("{:016x}.localhost", rand::random::<u64>());
+    let guard = Guard { name, port, key: format!("{:032x}", rand::random::<u128>()) };
+    let address = guard.address();
+    output::write(format!("{address}\n").as_bytes())?;
+    output::say("the page is open as long as this runs; Ctrl-C ends it");
+    let _opened = match verb.no_browser || !has_display() {
+        true => None,
+        false => browse(&address).map_err(|e| output::say(&format!("no browser: {e}"))).ok(),
+    };
+    let serving = axum::serve(listener, router(guard, servers)).into_future();
+    // The end of this function removes the file of the browser.
+    tokio::select! {
+        served = serving => served.map_err(|e| Error::ours(e.to_string())),
+        () = stop.cancelled() => Ok(()),
+    }
+}
+
+/// The routes of the address.
+fn router(guard: Guard, servers: Servers) -> Router {
+    Router::new().fallback(answer).with_state(Arc::new((guard, servers)))
+}
+
+async fn answer(State(state): State<Arc<(Guard, Servers)>>, request: Request) -> Response {
+    let (guard, servers) = &*state;
+    match guard.judge(request.uri(), request.headers()) {
+        Verdict::Forward if request.uri().path() == "/" => Redirect::to("/ui/").into_response(),
+        Verdict::Forward => servers.answer(request).await,
+        Verdict::Enter => {
+            let headers = [
+                (header::SET_COOKIE, guard.cookie()),
+                (header::REFERRER_POLICY, "no-referrer".to_owned()),
+            ];
+            (headers, Html(leading_to("/ui/"))).into_response()
+        }
+        Verdict::Refuse(reason) => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
+    }
+}
+
+/// A document that leads to an address. After a redirect instead, a browser would still count the
+/// request as one of the page or program that it began with, and keep the cookie back.
+fn leading_to(address: &str) -> String {
+    let head = format!(r#"<meta http-equiv="refresh" content="0; url={address}">"#);
+    format!("<!doctype html><title>mainstay</title>{head}<a href=\"{address}\">mainstay</a>\n")
+}
+
+fn has_display() -> bool {
+    let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    set("BROWSER") || set("DISPLAY") || set("WAYLAND_DISPLAY")
+}
+
+/// Opens the browser with a file that leads to the address: other users of the machine can read the
+/// arguments of a program, but not this file. The file is there as long as the value.
+fn browse(address: &str) -> std::io::Result<NamedTempFile> {
+    let mut file = tempfile::Builder::new().prefix("mainstay-").suffix(".html").tempfile()?;
+    file.write_all(leading_to(address).as_bytes())?;
+    let browser = std::env::var_os("BROWSER").filter(|program| !program.is_empty());
+    Command::new(browser.unwrap_or_else(|| "xdg-open".into()))
+        .arg(file.path())
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()?;
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests;

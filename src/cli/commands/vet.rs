@@ -1,0 +1,123 @@
+//! `mainstay vet <dir>`
+
+use std::path::{Path, PathBuf};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    cli::{Error, Format, daemon::machine, output, output::text},
+    git::{self, Desk, Person},
+    model::{CommitId, Problem, text::count_of},
+    server::{self, Judgement},
+};
+
+/// Check the manifests of a folder as the cluster would, without a cluster
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Folder that the cluster would read
+    dir: PathBuf,
+    /// Namespace that the cluster has but the folder does not; may be given several times
+    #[arg(long = "live-namespace")]
+    live_namespaces: Vec<String>,
+    /// Format of the output
+    #[arg(short, long, value_enum, default_value = "text")]
+    output: Format,
+}
+
+/// The result of `mainstay vet`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct VetReport {
+    /// How many objects the folder holds.
+    pub(crate) objects: usize,
+    /// Files and folders (with `/` at the end) of other programs, which are not read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) left_alone: Vec<String>,
+    /// The problems for which the commit would be refused.
+    pub(crate) problems: Vec<Problem>,
+    /// Warnings for the commit's author.
+    pub(crate) warnings: Vec<Problem>,
+}
+
+pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
+    let report = vet(&verb.dir, &verb.live_namespaces)?;
+    output::print(verb.output, &report, text::vet)?;
+    match report.problems.len() {
+        0 => Ok(()),
+        n => Err(Error::no(count_of(n, "problem"))),
+    }
+}
+
+fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
+    let wrong = |e: String| Error::yours(format!("{}: {e}", dir.display()));
+    let (desk, commit, folder) = drafted(dir).map_err(|e| wrong(e.to_string()))?;
+    let judged = server::judge(&desk, &commit, &folder, live_namespaces, machine::now());
+    let Judgement { objects, left_alone, problems, warnings } =
+        judged.map_err(|e| wrong(format!("{e:#}")))?;
+    Ok(VetReport {
+        objects,
+        left_alone: left_alone.iter().map(|path| inside(&folder, path).to_owned()).collect(),
+        problems: below(&folder, problems),
+        warnings: below(&folder, warnings),
+    })
+}
+
+/// The files of a folder as a commit of the repository around the folder, and the path of the
+/// folder in this repository.
+///
+/// Files that Git ignores are not part of a commit. A folder that Git ignores itself (the output of
+/// a build) is checked by itself, without the repository.
+fn drafted(dir: &Path) -> git::Result<(Desk, CommitId, String)> {
+    let (top, folder) = repository(dir);
+    let nobody = Person { name: "you".into(), email: "you@localhost".into(), at: machine::now() };
+    let around = Desk::around(&top).ok().flatten();
+    let around = match around {
+        Some(desk) if desk.ignores(&folder) => None,
+        // Git may refuse the repository: it belongs to another user, or a merge is not finished.
+        Some(desk) => desk.draft(&nobody).ok().map(|commit| (desk, commit)),
+        None => {
+            let desk = Desk::alone(&top)?;
+            Some((desk.draft(&nobody)?, desk)).map(|(commit, desk)| (desk, commit))
+        }
+    };
+    if let Some((desk, commit)) = around {
+        return Ok((desk, commit, folder));
+    }
+    let desk = Desk::alone(dir)?;
+    let commit = desk.draft(&nobody)?;
+    Ok((desk, commit, String::new()))
+}
+
+/// The repository around a folder, and the path of the folder in it; the folder itself when it is
+/// in no repository.
+fn repository(dir: &Path) -> (PathBuf, String) {
+    let whole = || (dir.to_owned(), String::new());
+    let Ok(full) = dir.canonicalize() else { return whole() };
+    let Some(top) = full.ancestors().find(|path| path.join(".git").exists()) else {
+        return whole();
+    };
+    match full.strip_prefix(top).ok().and_then(Path::to_str) {
+        Some(prefix) => (top.to_owned(), prefix.to_owned()),
+        None => whole(),
+    }
+}
+
+/// Problems with paths from the checked folder.
+fn below(prefix: &str, mut problems: Vec<Problem>) -> Vec<Problem> {
+    for problem in &mut problems {
+        problem.file = inside(prefix, &problem.file).to_owned();
+    }
+    problems
+}
+
+/// A path in a repository, as a path from a folder of this repository.
+fn inside<'a>(folder: &str, path: &'a str) -> &'a str {
+    let rest = path.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/'));
+    rest.unwrap_or(path)
+}
+
+#[cfg(test)]
+pub(crate) fn vet_for_test(dir: &Path) -> VetReport {
+    vet(dir, &["shop".to_owned()]).unwrap()
+}

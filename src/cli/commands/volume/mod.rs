@@ -1,0 +1,309 @@
+//! `mainstay volume list | backup | restore | undelete`
+
+mod archive;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use axum::body::Bytes;
+use futures_util::{Stream, TryStreamExt};
+use http_body_util::BodyExt;
+use hyper::Method;
+use serde::de::IgnoredAny;
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+use tokio_util::io::{StreamReader, SyncIoBridge};
+
+use crate::{
+    cli::{
+        Common, Error,
+        client::Client,
+        output,
+        output::{progress::Progress, text},
+    },
+    report::ClaimLine,
+    sops,
+};
+
+/// Longest time until a node has reported a folder that left its trash.
+const REPORT_TIME: Duration = Duration::from_secs(30);
+/// The time between two requests for that report.
+const REPORT_POLL: Duration = Duration::from_millis(200);
+
+/// List, back up, restore and undelete the data of claims
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    #[command(subcommand)]
+    verb: VolumeVerb,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum VolumeVerb {
+    /// List claims with their volumes, data that belong to no claim, and the trash
+    List {
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Write the data of a claim into an archive (tar)
+    ///
+    /// First stop the pods that use the claim, or the archive may hold half of a change.
+    Backup {
+        #[command(flatten)]
+        claim: ClaimArgs,
+        /// Archive to write
+        #[arg(long, value_name = "FILE")]
+        to: PathBuf,
+        /// Recipient that can open the archive (age1…); may be given several times; when absent,
+        /// the archive is not sealed
+        #[arg(long = "recipient")]
+        recipients: Vec<String>,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Replace the data of a claim with the data of an archive
+    ///
+    /// No pod may use the claim; new pods wait until the end. The replaced data go to the trash.
+    Restore {
+        #[command(flatten)]
+        claim: ClaimArgs,
+        /// Archive to read
+        #[arg(long, value_name = "FILE")]
+        from: PathBuf,
+        /// File with the private key that opens a sealed archive
+        #[arg(long, value_name = "KEY_FILE")]
+        age_key: Option<PathBuf>,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Bring the deleted data of a claim back from the trash
+    ///
+    /// The next claim of this name gets them. If the claim has other data by now, no pod may use
+    /// it: the deleted data replace them, and they go to the trash.
+    Undelete {
+        #[command(flatten)]
+        claim: ClaimArgs,
+        /// Which data, when the trash has several of this claim (ID in `mainstay volume list`)
+        #[arg(long)]
+        id: Option<String>,
+        #[command(flatten)]
+        common: Common,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+struct ClaimArgs {
+    /// Name of the PersistentVolumeClaim
+    claim: String,
+    /// Namespace of the claim
+    #[arg(short, long, default_value = "default")]
+    namespace: String,
+}
+
+impl ClaimArgs {
+    fn matches(&self, line: &ClaimLine) -> bool {
+        line.claim == self.claim && line.namespace == self.namespace
+    }
+
+    fn name(&self) -> String {
+        format!("PersistentVolumeClaim {}/{}", self.namespace, self.claim)
+    }
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    match &verb.verb {
+        VolumeVerb::List { common } => {
+            let lines = list(&Client::find(common)?).await?;
+            output::print(common.output, &lines, |lines| text::claims(lines))
+        }
+        VolumeVerb::Backup { claim, to, recipients, common } => {
+            backup(&Client::find(common)?, claim, to, recipients).await
+        }
+        VolumeVerb::Restore { claim, from, age_key, common } => {
+            let client = Client::find(common)?;
+            let path = restore_path(find(&list(&client).await?, claim)?)?;
+            let pieces = archive::pieces(archive::open(from, age_key.as_deref())?);
+            let size = from.metadata().ok().map(|meta| meta.len());
+            client.put_stream(&path, pieces, &Progress::copy("sent", size)).await
+        }
+        VolumeVerb::Undelete { claim, id, common } => {
+            undelete(&Client::find(common)?, claim, id.as_deref()).await
+        }
+    }
+}
+
+async fn list(client: &Client) -> Result<Vec<ClaimLine>, Error> {
+    client.get("/mainstay/v1/volumes").await
+}
+
+fn find<'a>(lines: &'a [ClaimLine], claim: &ClaimArgs) -> Result<&'a ClaimLine, Error> {
+    let found = lines.iter().find(|line| claim.matches(line) && !line.is_deleted());
+    found.ok_or_else(|| {
+        let hint =
+            "`mainstay volume list` has all; `mainstay volume undelete` brings deleted data back";
+        Error::yours(format!("there is no {}", claim.name())).hint(hint)
+    })
+}
+
+async fn backup(
+    client: &Client,
+    claim: &ClaimArgs,
+    to: &Path,
+    recipients: &[String],
+) -> Result<(), Error> {
+    if !recipients.is_empty() {
+        // A wrong recipient is the user's mistake, and is found before the transfer.
+        sops::encrypt(&[], recipients).map_err(|e| Error::yours(e.to_string()))?;
+    }
+    let lines = list(client).await?;
+    let line = find(&lines, claim)?;
+    if !line.pods.is_empty() {
+        output::say(&format!(
+            "warning: {} is in use by {}: files may change while they are copied, so the archive \
+             may be inconsistent; for a database, stop it first or use its own dump",
+            claim.name(),
+            line.pods.join(", ")
+        ));
+    }
+    let pieces = download(client, line).await?;
+    let progress = Progress::copy("written", None);
+    let count = progress.counter();
+    let pieces = pieces.inspect_ok(move |piece| count(piece.len()));
+    let reader = SyncIoBridge::new(StreamReader::new(Box::pin(pieces)));
+    let (to, recipients) = (to.to_owned(), recipients.to_vec());
+    let written = spawn_blocking(move || archive::write(reader, &to, &recipients)).await;
+    written.map_err(|e| Error::ours(e.to_string()))?
+}
+
+/// The data of a line as an archive.
+async fn download(
+    client: &Client,
+    line: &ClaimLine,
+) -> Result<impl Stream<Item = io::Result<Bytes>> + use<>, Error> {
+    let body = client.open(Method::GET, &folder(line)?).await?.into_body();
+    Ok(body.into_data_stream().map_err(|e| io::Error::other(format!("the archive broke off: {e}"))))
+}
+
+/// The API path to which an archive for a claim is sent; an error while pods use the claim.
+fn restore_path(line: &ClaimLine) -> Result<String, Error> {
+    let ClaimLine { namespace, claim, pods, .. } = line;
+    if !pods.is_empty() {
+        let users = pods.join(", ");
+        let text = format!("PersistentVolumeClaim {namespace}/{claim} is in use by {users}");
+        let hint = "stop them first, with `replicas: 0` in a commit or `kubectl scale`";
+        return Err(Error::yours(text).hint(hint));
+    }
+    Ok(format!("{}?namespace={namespace}&claim={claim}", folder(line)?))
+}
+
+async fn undelete(client: &Client, claim: &ClaimArgs, id: Option<&str>) -> Result<(), Error> {
+    let lines = list(client).await?;
+    let (deleted, name) = (choose(&lines, claim, id)?, claim.name());
+    let has_data = |line: &&ClaimLine| !line.is_deleted() && !line.folder.is_empty();
+    if let Some(live) = lines.iter().filter(has_data).find(|line| claim.matches(line)) {
+        // The claim's volume cannot change, and may be on another node: the data are copied.
+        let path = restore_path(live)?;
+        let pieces = download(client, deleted).await?;
+        client.put_stream(&path, pieces, &Progress::copy("copied", None)).await?;
+        output::say(&format!("{name} has the deleted data; what it held before is in the trash"));
+        return Ok(());
+    }
+    if let Some(bound) = lines.iter().find(|line| claim.matches(line) && !line.volume.is_empty()) {
+        let text = format!("{name} has volume {}, which is not a folder of a node", bound.volume);
+        return Err(Error::yours(text).hint("delete the claim, undelete, then create it again"));
+    }
+    client.post::<IgnoredAny>(&format!("{}/undelete", folder(deleted)?)).await?;
+    await_report(client, deleted).await?;
+    output::say(&format!("the data are back on node {}: {name} gets them", deleted.node));
+    Ok(())
+}
+
+/// The data in the trash that the user means.
+fn choose<'a>(
+    lines: &'a [ClaimLine],
+    claim: &ClaimArgs,
+    id: Option<&str>,
+) -> Result<&'a ClaimLine, Error> {
+    let deleted = lines.iter().filter(|line| claim.matches(line) && line.is_deleted());
+    let deleted: Vec<_> = deleted.filter(|line| id.is_none_or(|id| line.folder == id)).collect();
+    match deleted.as_slice() {
+        [one] => Ok(one),
+        [] => {
+            let id = id.map(|id| format!(" with the id {id}")).unwrap_or_default();
+            let text = format!("the trash has no data of {}{id}", claim.name());
+            Err(Error::no(text).hint("`mainstay volume list` shows the trash"))
+        }
+        several => {
+            let list = text::trash(several);
+            let text =
+                format!("the trash has several copies of {}:\n{}", claim.name(), list.trim_end());
+            Err(Error::yours(text).hint("choose one with --id"))
+        }
+    }
+}
+
+/// Waits until the servers know that data have left the trash: a claim that is created earlier
+/// would start empty.
+async fn await_report(client: &Client, deleted: &ClaimLine) -> Result<(), Error> {
+    let is_back = |line: &ClaimLine| line.folder == deleted.folder && !line.is_deleted();
+    let reported = async {
+        while !list(client).await?.iter().any(is_back) {
+            sleep(REPORT_POLL).await;
+        }
+        Ok(())
+    };
+    timeout(REPORT_TIME, reported).await.map_err(|_| {
+        let text = format!("node {} has undeleted the data, but not reported it yet", deleted.node);
+        Error::ours(text).hint("create the claim once `mainstay volume list` shows them as Left")
+    })?
+}
+
+/// The API path of a claim's data on its node.
+fn folder(line: &ClaimLine) -> Result<String, Error> {
+    match (line.node.as_str(), line.folder.as_str()) {
+        ("", "") => {
+            let text = match line.volume.as_str() {
+                "" => "has no volume yet: a pod that uses it gets one".to_owned(),
+                volume => format!("has volume {volume}, which is not a folder of a node"),
+            };
+            Err(Error::yours(format!("{}/{} {text}", line.namespace, line.claim)))
+        }
+        ("", _) => {
+            let text = "has no data yet, or its node is away";
+            Err(Error::no(format!("{}/{} {text}", line.namespace, line.claim)))
+        }
+        (node, folder) => Ok(format!("/api/v1/nodes/{node}/proxy/volumes/{folder}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_several_deleted_copies_the_user_chooses() {
+        let line = |namespace: &str, folder: &str, deleted_at: Option<i64>| ClaimLine {
+            namespace: namespace.to_owned(),
+            claim: "data".to_owned(),
+            folder: folder.to_owned(),
+            deleted_at,
+            ..ClaimLine::default()
+        };
+        let claim = ClaimArgs { claim: "data".to_owned(), namespace: "shop".to_owned() };
+        let lines = [
+            line("shop", "live", None),
+            line("other", "foreign", Some(3)),
+            line("shop", "new", Some(2)),
+            line("shop", "old", Some(1)),
+        ];
+        assert_eq!(choose(&lines[..3], &claim, None).unwrap().folder, "new");
+        assert_eq!(choose(&lines, &claim, None).unwrap_err().hint.unwrap(), "choose one with --id");
+        assert_eq!(choose(&lines, &claim, Some("old")).unwrap().folder, "old");
+        assert!(["live", "foreign"].iter().all(|id| choose(&lines, &claim, Some(id)).is_err()));
+        assert!(find(&lines[1..], &claim).is_err(), "a restore never goes into the trash");
+    }
+}

@@ -1,0 +1,132 @@
+//! `mainstay wait --commit <sha>`
+
+use std::time::{Duration, Instant};
+
+use hyper::Method;
+
+use crate::{
+    cli::{
+        Common, Error, Kind,
+        client::{Client, quoted},
+        output,
+        output::{progress::Progress, pulls, text},
+    },
+    model::{CommitId, MAIN_SOURCE},
+    report::{WaitOutcome, WaitReport},
+};
+
+/// Longest wait of one request; the next request finds the new leader when a server stops.
+const STEP_SECONDS_MAX: u64 = 30;
+/// The same while somebody looks at what the commit waits for.
+const SHOWN_STEP_SECONDS_MAX: u64 = 2;
+/// Seconds that the client waits longer than the server, for the transport of the answer.
+const SLACK_SECONDS: u64 = 5;
+/// Time between two requests to a cluster that does not answer.
+const RETRY_EVERY: Duration = Duration::from_millis(500);
+
+/// Wait until a commit, or a later commit, is healthy
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// The full id of the commit
+    #[arg(long)]
+    commit: String,
+    /// Source that the commit belongs to
+    #[arg(long, default_value = MAIN_SOURCE)]
+    source: String,
+    /// Wait only for the workloads and hooks that the commit changed
+    #[arg(long)]
+    rollout: bool,
+    /// Longest time to wait: 60s, 5m
+    #[arg(long, default_value = "60s", value_parser = duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let commit = CommitId::parse(&verb.commit).ok_or_else(|| {
+        Error::yours(format!("{:?} is not a full commit id", verb.commit))
+            .hint("git rev-parse prints it: mainstay wait --commit $(git rev-parse HEAD)")
+    })?;
+    let client = Client::find(&verb.common)?;
+    let progress = Progress::begin(&format!("waiting for {}", commit.short()));
+    let report = until(&client, &commit, verb, &progress).await;
+    drop(progress);
+    let report = report?;
+    output::print(verb.common.output, &report, text::wait)?;
+    match report.outcome {
+        WaitOutcome::Healthy => Ok(()),
+        WaitOutcome::Failed => Err(Error::no(text::why_not(&report))),
+        WaitOutcome::Pending => {
+            let time = verb.timeout.as_secs();
+            Err(Error::no(format!("not healthy within {time}s: {}", text::why_not(&report))))
+        }
+    }
+}
+
+/// Asks until the commit is healthy or has failed, or until the time is over. A request that fails
+/// because a server stops is sent again.
+async fn until(
+    client: &Client,
+    commit: &CommitId,
+    verb: &Verb,
+    progress: &Progress,
+) -> Result<WaitReport, Error> {
+    let Verb { source, timeout, rollout, .. } = verb;
+    let end = Instant::now() + *timeout;
+    let mut retry = tokio::time::interval(RETRY_EVERY);
+    retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        retry.tick().await;
+        let left = end.saturating_duration_since(Instant::now()).as_secs_f64().ceil();
+        let longest = if progress.is_shown() { SHOWN_STEP_SECONDS_MAX } else { STEP_SECONDS_MAX };
+        let step = (left as u64).min(longest);
+        let path = format!("/mainstay/v1/commits/{commit}/wait?timeoutSeconds={step}");
+        let path = format!("{path}&rollout={rollout}&source={}", quoted(source));
+        let report: Result<WaitReport, Error> =
+            client.ask(Method::GET, &path, step + SLACK_SECONDS).await;
+        let over = Instant::now() >= end;
+        match report {
+            Ok(report) if report.outcome != WaitOutcome::Pending || over => return Ok(report),
+            Ok(report) => {
+                // Who may not read Events waits all the same.
+                let pulls = pulls::under_way(client).await.unwrap_or_default();
+                progress.say(&obstacle(&report, &pulls));
+            }
+            Err(error) if error.kind != Kind::We => return Err(error),
+            Err(error) if over => {
+                let message = format!("not healthy within {}s: {error}", timeout.as_secs());
+                return Err(Error { kind: Kind::No, message, hint: error.hint });
+            }
+            Err(error) => progress.say(&error.message),
+        }
+    }
+}
+
+/// What a commit waits for, in one line.
+fn obstacle(report: &WaitReport, pulls: &[(String, String)]) -> String {
+    let is_awaited = |pod: &str| report.waiting.iter().any(|why| why.to_string().contains(pod));
+    if let Some((pod, pull)) = pulls.iter().find(|(pod, _)| is_awaited(pod)) {
+        return format!("pod {pod}: {pull}");
+    }
+    match report.waiting.first() {
+        Some(first) => format!("{}: {first}", report.message),
+        None => report.message.clone(),
+    }
+}
+
+/// `60`, `60s`, `5m`, `1h`, `500ms`
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let wrong = || format!("{text:?} is not a time: write 60s, 5m or 1h");
+    let number: u64 = number.parse().map_err(|_| wrong())?;
+    let milliseconds = match unit {
+        "ms" => 1,
+        "" | "s" => 1000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        _ => return Err(wrong()),
+    };
+    number.checked_mul(milliseconds).map(Duration::from_millis).ok_or_else(wrong)
+}

@@ -1,0 +1,49 @@
+//! `mainstay why <object>`
+
+use crate::{
+    cli::{
+        Common, Error,
+        client::{Client, quoted},
+        output,
+        output::text,
+    },
+    report::WhyStep,
+};
+
+/// Explain the state of an object, from its containers to the line of the file and its author
+#[derive(clap::Args, Debug)]
+pub(crate) struct Verb {
+    /// Kind and name: deployment/web, pod/web-1, svc/web, node/n1
+    object: String,
+    /// Namespace of the object
+    #[arg(short, long, default_value = "default")]
+    namespace: String,
+    /// Say which NetworkPolicies keep the object from connecting to this one
+    #[arg(long, value_name = "OBJECT")]
+    to: Option<String>,
+    /// Namespace of that object, when it is another one
+    #[arg(long, requires = "to")]
+    to_namespace: Option<String>,
+    /// Port of its pods
+    #[arg(long, requires = "to")]
+    port: Option<u16>,
+    /// Protocol of the connection: tcp, udp or sctp
+    #[arg(long, requires = "to", default_value = "tcp")]
+    protocol: String,
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+    let (object, namespace) = (quoted(&verb.object), quoted(&verb.namespace));
+    let mut path = format!("/mainstay/v1/why?object={object}&namespace={namespace}");
+    if let Some(to) = &verb.to {
+        path += &format!("&to={}&protocol={}", quoted(to), quoted(&verb.protocol));
+        let port = verb.port.map(|port| format!("&port={port}"));
+        let namespace = verb.to_namespace.as_deref();
+        let namespace = namespace.map(|name| format!("&toNamespace={}", quoted(name)));
+        path.extend(port.into_iter().chain(namespace));
+    }
+    let steps: Vec<WhyStep> = Client::find(&verb.common)?.get(&path).await?;
+    output::print(verb.common.output, &steps, |steps| text::why(steps))
+}

@@ -1,0 +1,121 @@
+//! The address at which other machines reach this machine.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
+
+/// The beginnings of the names of links that containers and guests have on a machine.
+const INNER_LINKS: [&str; 9] =
+    ["docker", "br-", "veth", "virbr", "podbr", "podlb", "podvx", "cni", "flannel"];
+
+/// The address from which this machine reaches others; loopback when it reaches no other machine.
+/// Nothing is sent.
+pub(crate) fn own_address() -> IpAddr {
+    // Addresses for documentation, which no machine has.
+    let four = toward((Ipv4Addr::new(192, 0, 2, 1), 9).into());
+    let six = || toward((Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into());
+    four.or_else(six).unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// The address from which this machine reaches the first of these servers that it has a way to.
+/// Machines with several links need it: the link of the default route may lead elsewhere. `None`
+/// while there is no network. Nothing is sent.
+pub(crate) async fn toward_servers(servers: &[String]) -> Option<IpAddr> {
+    let mut loopback = None;
+    for server in servers {
+        let Ok(found) = tokio::net::lookup_host(server).await else { continue };
+        for address in found.filter_map(toward) {
+            if !address.is_loopback() {
+                return Some(address);
+            }
+            loopback = Some(address);
+        }
+    }
+    // The server is on this machine: others reach the node as they reach the server.
+    loopback.map(|_| own_address())
+}
+
+fn toward(other: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((all_of(other.ip()), 0)).ok()?;
+    socket.connect(other).ok()?;
+    socket.local_addr().ok().map(|address| address.ip())
+}
+
+/// The address that stands for all addresses of a machine that others reach at `own`.
+pub(crate) fn all_of(own: IpAddr) -> IpAddr {
+    match own {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The address at which a program listens that others reach at `own`. The configuration's default,
+/// all addresses of IPv4, is not enough for a machine that has IPv6 alone.
+pub(crate) fn listen_for(own: IpAddr, listen: SocketAddr) -> SocketAddr {
+    let is_default = listen.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+    if is_default { SocketAddr::new(all_of(own), listen.port()) } else { listen }
+}
+
+/// A sentence for the user who did not choose the address: when there are several, or none that
+/// others can reach. `None` when the address is clear.
+pub(crate) fn question(chosen: IpAddr) -> Option<String> {
+    let links = getifaddrs().into_iter().flatten().filter_map(|link| {
+        let address = link.address?.as_sockaddr_in()?.ip();
+        link.flags.contains(InterfaceFlags::IFF_UP).then_some((link.interface_name, address))
+    });
+    ask(chosen, &links.collect::<Vec<_>>())
+}
+
+fn ask(chosen: IpAddr, links: &[(String, Ipv4Addr)]) -> Option<String> {
+    const SET: &str = "`--advertise ADDRESS:PORT` names another one";
+    if chosen.is_loopback() {
+        let text = "this machine has no network: other machines cannot reach the server at";
+        return Some(format!("{text} {chosen}; {SET}"));
+    }
+    let is_outer = |name: &str| !INNER_LINKS.iter().any(|inner| name.starts_with(inner));
+    let outer = links.iter().filter(|(name, address)| {
+        is_outer(name) && !address.is_loopback() && !address.is_link_local()
+    });
+    let others = outer.filter(|(_, address)| IpAddr::V4(*address) != chosen);
+    let others: Vec<String> = others.map(|(name, address)| format!("{address} ({name})")).collect();
+    (!others.is_empty()).then(|| {
+        let others = others.join(", ");
+        format!("other machines reach this one at {chosen}; it also has {others}: {SET}")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_with_several_addresses_asks() {
+        let links: Vec<(String, Ipv4Addr)> = [
+            ("lo", [127, 0, 0, 1]),
+            ("eth0", [10, 0, 2, 15]),
+            ("docker0", [172, 17, 0, 1]),
+            ("podbr0", [10, 244, 0, 1]),
+        ]
+        .map(|(name, address)| (name.to_owned(), address.into()))
+        .into();
+        let chosen = IpAddr::from([10, 0, 2, 15]);
+        assert_eq!(ask(chosen, &links), None);
+        let vagrant = [links, vec![("eth1".to_owned(), [192, 168, 56, 10].into())]].concat();
+        assert_eq!(
+            ask(chosen, &vagrant).unwrap(),
+            "other machines reach this one at 10.0.2.15; it also has 192.168.56.10 (eth1): \
+             `--advertise ADDRESS:PORT` names another one"
+        );
+        let none = ask(IpAddr::from([127, 0, 0, 1]), &vagrant).unwrap();
+        assert!(none.starts_with("this machine has no network"), "{none}");
+    }
+
+    #[tokio::test]
+    async fn the_address_is_that_of_the_link_to_the_servers() {
+        // A server on this machine is reached by others at the address of the machine.
+        let local = toward_servers(&["127.0.0.1:6443".to_owned()]).await;
+        assert_eq!(local, Some(own_address()));
+        assert_eq!(toward_servers(&["no such name:6443".to_owned()]).await, None);
+        assert_eq!(toward_servers(&[]).await, None);
+    }
+}

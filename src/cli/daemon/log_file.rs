@@ -1,0 +1,63 @@
+//! Bounds the log of a process that runs in the background.
+
+use std::{
+    fs,
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
+
+/// The variable that tells a process in which file its stderr is.
+pub(crate) const VARIABLE: &str = "MAINSTAY_LOG_FILE";
+
+/// The size at which the file gets the ending `.1`, in place of an older one: the messages of some
+/// months.
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// The bytes between two looks at the file's size.
+const LOOK_BYTES: usize = 64 << 10;
+
+/// Opens a log to append to it.
+pub(crate) fn open(path: &Path) -> io::Result<fs::File> {
+    fs::OpenOptions::new().create(true).append(true).mode(0o600).open(path)
+}
+
+/// A writer of log lines to stderr.
+pub(crate) fn stderr() -> Mutex<impl Write> {
+    Mutex::new(Stderr { path: std::env::var_os(VARIABLE).map(PathBuf::from), unchecked: 0 })
+}
+
+struct Stderr {
+    /// The file behind stderr, when it is this process's task to bound it.
+    path: Option<PathBuf>,
+    /// The bytes since the last look at its size.
+    unchecked: usize,
+}
+
+impl Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if let Some(path) = self.path.as_deref().filter(|_| self.unchecked == 0)
+            && let Err(error) = rotate(path)
+        {
+            writeln!(io::stderr(), "{} cannot be begun again: {error}", path.display())?;
+        }
+        self.unchecked = Some(self.unchecked + line.len()).filter(|n| *n < LOOK_BYTES).unwrap_or(0);
+        io::stderr().write_all(line).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+/// Renames the file if it is too large, and makes a new one stderr, so that it gets panics too.
+fn rotate(path: &Path) -> io::Result<()> {
+    match fs::metadata(path) {
+        Ok(file) if file.len() < FILE_BYTES_MAX => return Ok(()),
+        Ok(_) => fs::rename(path, path.with_added_extension("1"))?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    Ok(nix::unistd::dup2_stderr(open(path)?)?)
+}

@@ -1,0 +1,280 @@
+//! The latest log lines of this process, grouped by the part of mainstay that wrote them: these are
+//! the logs of the parts' pods in `kube-system`.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    io::{self, Write},
+    sync::{LazyLock, Mutex, PoisonError},
+    time::SystemTime,
+};
+
+use axum::{
+    Router,
+    body::{Body, Bytes},
+    extract::{Path, Query},
+    http::{StatusCode, Uri},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use futures_util::stream;
+use serde::Deserialize;
+use tokio::sync::watch;
+use tracing::Metadata;
+use tracing_subscriber::fmt::MakeWriter;
+
+use super::machine;
+use crate::{
+    controllers::cluster::mirror_pod::LOGS_PATH,
+    model::Timestamp,
+    streaming::{log::Filter, multiplex::Source},
+};
+
+/// Most lines that are kept for each part: some days in a quiet cluster, some minutes in a troubled
+/// one.
+const LINES_MAX: usize = 1000;
+
+/// The part for each module's lines; the first match counts.
+const MODULES: [(&str, &str); 11] = [
+    ("agent::network::dns", "coredns"),
+    ("agent::network", "kube-proxy"),
+    ("ingress", "kube-proxy"),
+    // Kubernetes has no pod for the agent's other work.
+    ("agent", ""),
+    ("apiserver", "kube-apiserver"),
+    ("server::http::listen", "kube-apiserver"),
+    ("server::membership::join", "kube-apiserver"),
+    ("openraft", "etcd"),
+    ("raft", "etcd"),
+    ("server::leader_tasks::controller_manager", "kube-scheduler"),
+    ("", "kube-controller-manager"),
+];
+
+/// The lines of the whole process, which has only one log.
+static LINES: LazyLock<Lines> = LazyLock::new(Lines::default);
+
+struct Lines {
+    by_part: Mutex<BTreeMap<&'static str, PartLines>>,
+    /// The number of written lines; each change wakes the readers that follow a log.
+    written: watch::Sender<u64>,
+}
+
+#[derive(Default)]
+struct PartLines {
+    /// The lines, each with its number; the text begins with the time.
+    last: VecDeque<(u64, Bytes)>,
+}
+
+impl Default for Lines {
+    fn default() -> Self {
+        Self { by_part: Mutex::default(), written: watch::Sender::new(0) }
+    }
+}
+
+impl Lines {
+    fn push(&self, part: &'static str, at: Timestamp, text: &[u8]) {
+        // A panic while the lock is held leaves no partial lines.
+        let mut parts = self.by_part.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = *self.written.borrow() + 1;
+        let lines = &mut parts.entry(part).or_default().last;
+        lines.push_back((number, [format!("{at} ").as_bytes(), text].concat().into()));
+        if lines.len() > LINES_MAX {
+            lines.pop_front();
+        }
+        self.written.send_replace(number);
+    }
+
+    /// The lines of a part after the line with this number, and the number of the last line.
+    fn after(&self, part: &str, number: u64) -> (Vec<Bytes>, u64) {
+        let parts = self.by_part.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = parts.get(part).into_iter().flat_map(|lines| &lines.last);
+        let fresh: Vec<_> = all.filter(|(at, _)| *at > number).cloned().collect();
+        let last = fresh.last().map_or(number, |(at, _)| *at);
+        (fresh.into_iter().map(|(_, line)| line).collect(), last)
+    }
+}
+
+/// Sorts the lines of the log by the part that wrote them.
+pub(crate) struct ByPart;
+
+/// Writes lines of one part.
+pub(crate) struct PartWriter(&'static str);
+
+impl<'a> MakeWriter<'a> for ByPart {
+    type Writer = PartWriter;
+
+    fn make_writer(&'a self) -> PartWriter {
+        PartWriter(part_of(""))
+    }
+
+    fn make_writer_for(&'a self, line: &Metadata<'_>) -> PartWriter {
+        PartWriter(part_of(line.target()))
+    }
+}
+
+impl Write for PartWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if !self.0.is_empty() {
+            LINES.push(self.0, machine::now(), line);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn part_of(module: &str) -> &'static str {
+    let is_in = |of: &str| {
+        let rest = module.strip_prefix(of);
+        of.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    };
+    MODULES.iter().find(|(of, _)| is_in(of)).map_or("", |(_, part)| part)
+}
+
+/// The options of a log request; the names are the kubelet's.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct LogQuery {
+    follow: bool,
+    previous: bool,
+    timestamps: bool,
+    tail_lines: Option<usize>,
+    since_seconds: Option<u32>,
+    since_time: Option<String>,
+    limit_bytes: Option<u64>,
+}
+
+/// The logs of the parts of this process.
+pub(crate) fn router() -> Router {
+    let path = format!("{LOGS_PATH}{{part}}");
+    Router::new()
+        .route(&path, get(|Path(part): Path<String>, uri: Uri| async move { log(&part, &uri) }))
+}
+
+/// The response with the log of a part.
+fn log(part: &str, uri: &Uri) -> Response {
+    let Ok(Query(query)) = Query::<LogQuery>::try_from_uri(uri) else {
+        return (StatusCode::BAD_REQUEST, "the options of the log cannot be read").into_response();
+    };
+    if query.previous {
+        let text = format!("previous terminated container {part:?} not found");
+        return (StatusCode::BAD_REQUEST, text).into_response();
+    }
+    let filter = query.filter();
+    let (mut lines, last) = LINES.after(part, 0);
+    let skipped = query.tail_lines.map_or(0, |tail| lines.len().saturating_sub(tail));
+    lines.drain(..skipped);
+    let reader = Reader {
+        part: part.to_owned(),
+        last,
+        lines: lines.into(),
+        filter,
+        follow: query.follow,
+        written: LINES.written.subscribe(),
+    };
+    let bytes = stream::unfold(reader, |mut reader| async {
+        let line = reader.next().await?;
+        Some((Ok::<_, io::Error>(line), reader))
+    });
+    Body::from_stream(bytes).into_response()
+}
+
+impl LogQuery {
+    fn filter(&self) -> Filter {
+        let ago = |seconds: u32| machine::now().plus_seconds(-i64::from(seconds));
+        let at = |text: &String| {
+            let time =
+                time::OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339);
+            let time = SystemTime::from(time.ok()?);
+            let since = time.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+            Some(Timestamp(i64::try_from(since.as_millis()).ok()?))
+        };
+        let since = self.since_seconds.map(ago).or(self.since_time.as_ref().and_then(at));
+        // Every stored line begins with its time, which is removed unless it was requested.
+        let since = since.or(Some(Timestamp(i64::MIN)));
+        Filter { since, timestamps: self.timestamps, only: None, limit_bytes: self.limit_bytes }
+    }
+}
+
+/// A reader of the log of a part.
+struct Reader {
+    part: String,
+    /// The number of the last line that was read.
+    last: u64,
+    lines: VecDeque<Bytes>,
+    filter: Filter,
+    follow: bool,
+    written: watch::Receiver<u64>,
+}
+
+impl Reader {
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(line) = self.lines.pop_front() {
+                return self.filter.pass(Source::Stderr, &line).map(Bytes::copy_from_slice);
+            }
+            if !self.follow || self.written.changed().await.is_err() {
+                return None;
+            }
+            let (fresh, last) = LINES.after(&self.part, self.last);
+            (self.lines, self.last) = (fresh.into(), last);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::to_bytes;
+
+    use super::*;
+
+    #[test]
+    fn each_line_is_of_the_part_that_wrote_it() {
+        for (module, part) in [
+            ("apiserver::resources", "kube-apiserver"),
+            ("raft::node", "etcd"),
+            ("server::import", "kube-controller-manager"),
+            ("server::leader_tasks::controller_manager", "kube-scheduler"),
+            ("agent::network::dns", "coredns"),
+            ("agent::networks", ""),
+            ("agent::runtime::docker", ""),
+        ] {
+            assert_eq!(part_of(module), part, "{module}");
+        }
+    }
+
+    async fn read(part: &str, query: &str) -> String {
+        let answer = log(part, &format!("/?{query}").parse().unwrap());
+        let bytes = to_bytes(answer.into_body(), usize::MAX).await.unwrap();
+        String::from_utf8(bytes.to_vec()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_log_is_cut_to_what_was_asked_for() {
+        let part = "a part of this test";
+        for (at, text) in [(0, "one\n"), (1000, "two\n"), (2000, "three\n")] {
+            LINES.push(part, Timestamp(at), text.as_bytes());
+        }
+        assert_eq!(read(part, "").await, "one\ntwo\nthree\n");
+        assert_eq!(read(part, "tailLines=1").await, "three\n");
+        assert_eq!(read(part, "limitBytes=5").await, "one\nt");
+        assert_eq!(read(part, "sinceTime=1970-01-01T00:00:01Z").await, "two\nthree\n");
+        assert!(read(part, "timestamps=true&tailLines=1").await.starts_with("1970-01-01T00:00:02"));
+        assert!(read(part, "previous=true").await.contains("not found"));
+        assert_eq!(read("another part", "").await, "");
+    }
+
+    /// A followed log continues with later lines, and only with lines of its part.
+    #[tokio::test]
+    async fn a_log_that_is_followed_goes_on() {
+        let part = "a part that is followed";
+        LINES.push(part, Timestamp(0), b"before\n");
+        let answer = log(part, &"/?follow=true&tailLines=0".parse().unwrap());
+        LINES.push("its neighbour", Timestamp(0), b"not this\n");
+        LINES.push(part, Timestamp(0), b"after\n");
+        let mut stream = answer.into_body().into_data_stream();
+        let next = futures_util::StreamExt::next(&mut stream).await.unwrap().unwrap();
+        assert_eq!(next, "after\n");
+    }
+}

@@ -1,0 +1,61 @@
+//! The pages that a kubelet would serve for a machine with a server and no agent, at the same
+//! paths, because scrape jobs and `kubectl top` ask every node.
+
+use std::sync::Arc;
+
+use axum::{Json, Router, http::StatusCode, routing::get};
+use futures_util::{FutureExt, future::BoxFuture};
+
+use super::{
+    agent_pages::{self, Whole},
+    part_logs,
+};
+use crate::{
+    agent::stats::{
+        rates::{Counts, Rates},
+        summary::summary,
+        usage::{Look, RootDisk},
+    },
+    agent_core::MachineFacts,
+    apiserver,
+    report::Sample,
+};
+
+/// The pages, and the logs of the server's parts.
+pub(crate) fn pages(facts: &MachineFacts) -> Router {
+    let source = |read: fn(&MachineFacts) -> Vec<Sample>| {
+        let facts = facts.clone();
+        Arc::new(move || -> BoxFuture<'static, Vec<Sample>> {
+            std::future::ready(read(&facts)).boxed()
+        })
+    };
+    let kubelet =
+        source(|of| agent_pages::running(of.node.name.as_str(), &Look::default()).to_vec());
+    let cadvisor = source(|of| {
+        let whole = Whole { counts: Counts::now(), disk: RootDisk::look() };
+        agent_pages::cadvisor(of, &whole, &[], &[])
+    });
+    let resource = source(|_| agent_pages::resource(Counts::now(), &Look::default()));
+    let rates = Rates::of_machine();
+    let (usage, node) = (rates.clone(), facts.node.clone());
+    Router::new()
+        .route("/healthz", get(|| async { "ok" }))
+        .route("/usage", get(move || async move { Json(usage.measure().await) }))
+        .route(
+            "/stats/summary",
+            get(move || async move { Json(summary(&node, &rates.measure().await, &[])) }),
+        )
+        .merge(apiserver::metrics_page("/metrics", apiserver::encode, kubelet))
+        .merge(apiserver::metrics_page("/metrics/cadvisor", apiserver::encode_only, cadvisor))
+        .merge(apiserver::metrics_page("/metrics/resource", apiserver::encode_only, resource))
+        .merge(apiserver::metrics_page(
+            "/metrics/probes",
+            apiserver::encode_only,
+            source(|_| Vec::new()),
+        ))
+        .merge(part_logs::router())
+        .fallback(|| async {
+            let text = "this machine runs a server and no agent: it has no pods to enter";
+            (StatusCode::NOT_FOUND, text)
+        })
+}

@@ -1,0 +1,84 @@
+//! Shows that a long verb is at work: a moving line on a terminal, and elsewhere a line for each
+//! step.
+
+use std::{io::IsTerminal as _, time::Duration};
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::cli::output;
+
+/// Time between two movements of the line.
+const TICK: Duration = Duration::from_millis(200);
+
+/// The progress of one verb, on stderr. The line goes away when this is dropped.
+pub(crate) struct Progress(ProgressBar);
+
+impl Progress {
+    /// Begins a step whose length nobody knows.
+    pub(crate) fn begin(text: &str) -> Self {
+        Self::of(ProgressBar::new_spinner(), "{spinner} {elapsed} {msg}", text)
+    }
+
+    /// Begins to copy `total` bytes; `None` when their number is not known.
+    pub(crate) fn copy(text: &str, total: Option<u64>) -> Self {
+        match total {
+            Some(total) => {
+                let template = "{msg} {bar:30} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
+                Self::of(ProgressBar::new(total), template, text)
+            }
+            None => {
+                let template = "{spinner} {msg} {bytes} {bytes_per_sec}";
+                Self::of(ProgressBar::new_spinner(), template, text)
+            }
+        }
+    }
+
+    fn of(bar: ProgressBar, template: &str, text: &str) -> Self {
+        let bar = match std::io::stderr().is_terminal() {
+            true => bar,
+            false => ProgressBar::hidden(),
+        };
+        if let Ok(style) = ProgressStyle::with_template(template) {
+            bar.set_style(style);
+        }
+        bar.set_message(text.to_owned());
+        if !bar.is_hidden() {
+            bar.enable_steady_tick(TICK);
+        }
+        Self(bar)
+    }
+
+    /// Says what the verb waits for now.
+    pub(crate) fn say(&self, text: &str) {
+        let text = &*crate::model::text::printable(text);
+        if self.0.message() == text {
+            return;
+        }
+        if self.0.is_hidden() {
+            output::say(text);
+        }
+        self.0.set_message(text.to_owned());
+    }
+
+    /// Whether the line is on a terminal.
+    pub(crate) fn is_shown(&self) -> bool {
+        !self.0.is_hidden()
+    }
+
+    /// Counts copied bytes.
+    pub(crate) fn add(&self, bytes: usize) {
+        self.counter()(bytes);
+    }
+
+    /// A handle for a task that counts the bytes.
+    pub(crate) fn counter(&self) -> impl Fn(usize) + Send + 'static {
+        let bar = self.0.clone();
+        move |bytes| bar.inc(u64::try_from(bytes).unwrap_or(u64::MAX))
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.0.finish_and_clear();
+    }
+}
