@@ -13,11 +13,11 @@ use super::{
     Why,
     demand::{PodDemand, Share},
     filter,
-    land::{Crowds, Heads, Land, crowd_name},
-    memory::Memory,
     node::{NodeFacts, NodeState},
+    node_index::{Heads, NodeIndex, PodGroups, crowd_name},
+    pod_affinity::PodAffinityRules,
     score,
-    surroundings::Surroundings,
+    score_cache::ScoreCache,
     terms::Neighbour,
     volumes::{ClaimUse, claims},
 };
@@ -53,12 +53,12 @@ impl PartialEq for Placement {
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     revision: Revision,
-    pub(super) land: Land,
-    pub(super) crowds: Crowds,
+    pub(super) node_index: NodeIndex,
+    pub(super) pod_groups: PodGroups,
     placed: BTreeMap<Key, Placement>,
     assumed: Vec<Placement>,
     priorities: BTreeMap<i32, usize>,
-    pub(super) memory: Memory,
+    pub(super) memory: ScoreCache,
     claims: ClaimUse,
 }
 
@@ -112,14 +112,16 @@ impl Cluster {
             self.put_pod(key, object);
         } else if key.is::<Node>() {
             let facts = object.and_then(NodeFacts::of);
-            if self.land.put(&NodeName::new(&key.name), facts) {
+            if self.node_index.put(&NodeName::new(&key.name), facts) {
                 self.memory.forget();
             }
         } else if key.is::<Namespace>() {
             let labels = object.map(|object| object.meta().labels.clone().unwrap_or_default());
             let before = match &labels {
-                Some(labels) => self.land.namespaces.insert(key.name.to_string(), labels.clone()),
-                None => self.land.namespaces.remove(&*key.name),
+                Some(labels) => {
+                    self.node_index.namespaces.insert(key.name.to_string(), labels.clone())
+                }
+                None => self.node_index.namespaces.remove(&*key.name),
             };
             if before != labels {
                 self.memory.forget();
@@ -173,9 +175,9 @@ impl Cluster {
         let demand =
             PodDemand::of(pod).filter(|_| !matches!(phase, Some("Succeeded" | "Failed")))?;
         let who = Arc::new(Neighbour::of(pod, demand.spec));
-        self.land.expect(who.affinity.keys());
+        self.node_index.expect(who.affinity.keys());
         Some(Placement {
-            node: self.land.place_of(node),
+            node: self.node_index.place_of(node),
             crowd: crowd_name(&who, demand.spec),
             who,
             heads: Heads::one(pod.is_terminating()),
@@ -188,7 +190,7 @@ impl Cluster {
     /// Adds a pod to the counts (`sign` is 1) or removes it (-1).
     fn count(&mut self, placement: &Placement, sign: i64) {
         let Placement { node, share, crowd, who, heads, priority, claims } = placement;
-        let NodeState { name, load, .. } = &mut self.land.nodes[*node];
+        let NodeState { name, load, .. } = &mut self.node_index.nodes[*node];
         let number = self.priorities.entry(*priority).or_default();
         let heads = if sign > 0 {
             load.add(share);
@@ -204,7 +206,7 @@ impl Cluster {
         if *number == 0 {
             self.priorities.remove(priority);
         }
-        self.crowds.add(crowd, who, *node, heads);
+        self.pod_groups.add(crowd, who, *node, heads);
         self.memory.note(*node, who, heads);
     }
 
@@ -227,15 +229,19 @@ impl Cluster {
         let Some(demand) = self.demand(pod) else { return Vec::new() };
         let mut refusals: Vec<_> = match &demand {
             Ok(demand) => {
-                let (_, outlook) = self.memory.look(demand, &mut self.land, &self.crowds);
-                let living = self.land.living();
+                let (_, affinity_state) =
+                    self.memory.look(demand, &mut self.node_index, &self.pod_groups);
+                let living = self.node_index.living();
                 let refusal = |(at, node): (usize, &NodeState)| {
-                    (node.name.clone(), reasons(demand, at, node, &outlook.around).join(", "))
+                    (
+                        node.name.clone(),
+                        reasons(demand, at, node, &affinity_state.around).join(", "),
+                    )
                 };
                 living.map(refusal).collect()
             }
             Err(why) => {
-                self.land.living().map(|(_, node)| (node.name.clone(), why.clone())).collect()
+                self.node_index.living().map(|(_, node)| (node.name.clone(), why.clone())).collect()
             }
         };
         refusals.sort();
@@ -248,35 +254,36 @@ impl Cluster {
             Some(Ok(demand)) => demand,
             Some(Err(reason)) => {
                 return Err(Why {
-                    nodes: self.land.living().count(),
+                    nodes: self.node_index.living().count(),
                     reasons: [(reason, 0)].into(),
                 });
             }
             None => return Err(Why::default()),
         };
-        let (standing, outlook) = self.memory.look(&demand, &mut self.land, &self.crowds);
-        let around = &outlook.around;
+        let (node_fit, affinity_state) =
+            self.memory.look(&demand, &mut self.node_index, &self.pod_groups);
+        let around = &affinity_state.around;
         let (mut nodes, mut scores): (Vec<usize>, Vec<i64>) = match around.closes_nodes() {
-            true => standing.fitting().filter(|(at, _)| around.refusal(*at).is_none()).unzip(),
-            false => standing.fitting().unzip(),
+            true => node_fit.fitting().filter(|(at, _)| around.refusal(*at).is_none()).unzip(),
+            false => node_fit.fitting().unzip(),
         };
-        score::compare(&nodes, &mut scores, standing, outlook);
+        score::compare(&nodes, &mut scores, node_fit, affinity_state);
         let Some(most) = scores.iter().max() else {
-            return Err(why(&demand, &self.land, around));
+            return Err(why(&demand, &self.node_index, around));
         };
         let mut of_nodes = scores.iter();
         nodes.retain(|_| of_nodes.next() == Some(most));
-        let drawn = draw(pod.uid(), &self.land, &nodes);
-        drawn.map(|node| self.land.nodes[node].name.clone()).ok_or_else(Why::default)
+        let drawn = draw(pod.uid(), &self.node_index, &nodes);
+        drawn.map(|node| self.node_index.nodes[node].name.clone()).ok_or_else(Why::default)
     }
 }
 
 /// Chooses one of the nodes by a hash that differs for each pod and node.
-fn draw(uid: &str, land: &Land, nodes: &[usize]) -> Option<usize> {
+fn draw(uid: &str, node_index: &NodeIndex, nodes: &[usize]) -> Option<usize> {
     let pod = fnv1a(uid.as_bytes());
-    let by_name = |node: &usize| fnv1a_from(pod, land.nodes[*node].name.as_str().as_bytes());
+    let by_name = |node: &usize| fnv1a_from(pod, node_index.nodes[*node].name.as_str().as_bytes());
     let by_hash = |node: &usize| {
-        let mixed = (pod ^ land.hashes[*node]).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mixed = (pod ^ node_index.hashes[*node]).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         mixed ^ (mixed >> 32)
     };
     let nodes = nodes.iter().copied();
@@ -293,7 +300,7 @@ fn reasons(
     demand: &PodDemand<'_>,
     at: usize,
     node: &NodeState,
-    around: &Surroundings,
+    around: &PodAffinityRules,
 ) -> Vec<String> {
     if let Some(why) = filter::refusal(demand, node) {
         return vec![why];
@@ -306,9 +313,9 @@ fn reasons(
     }
 }
 
-fn why(demand: &PodDemand<'_>, land: &Land, around: &Surroundings) -> Why {
+fn why(demand: &PodDemand<'_>, node_index: &NodeIndex, around: &PodAffinityRules) -> Why {
     let mut why = Why::default();
-    for (at, node) in land.living() {
+    for (at, node) in node_index.living() {
         why.nodes += 1;
         for reason in reasons(demand, at, node, around) {
             *why.reasons.entry(reason).or_default() += 1;

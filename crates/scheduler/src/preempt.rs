@@ -17,9 +17,9 @@ use super::{
     cluster::Cluster,
     demand::PodDemand,
     filter,
-    land::{Heads, Land},
     node::{Load, NodeState},
-    surroundings::Surroundings,
+    node_index::{Heads, NodeIndex},
+    pod_affinity::PodAffinityRules,
     terms::Neighbour,
 };
 
@@ -95,18 +95,18 @@ impl<'a> Preemption<'a> {
         if !cluster.has_lower(pod) {
             return None;
         }
-        let Cluster { land, crowds, memory, .. } = cluster;
-        let (_, outlook) = memory.look(&demand, land, crowds);
-        let land = &*land;
+        let Cluster { node_index, pod_groups, memory, .. } = cluster;
+        let (_, affinity_state) = memory.look(&demand, node_index, pod_groups);
+        let node_index = &*node_index;
         let status = pod.view::<Pod>()?.status.as_ref();
         let nominated = status.and_then(|status| status.nominated_node_name.as_deref());
         let draw =
             |node: &NodeName| fnv1a_from(fnv1a(pod.uid().as_bytes()), node.as_str().as_bytes());
-        let open = land.living().filter(|(_, node)| filter::refusal(&demand, node).is_none());
+        let open = node_index.living().filter(|(_, node)| filter::refusal(&demand, node).is_none());
         let options = open.filter_map(|(at, node)| {
             self.find_tenants(&node.name);
             let load = node.load.clone();
-            let trial = Trial { land, at, node, load, around: &mut outlook.around };
+            let trial = Trial { node_index, at, node, load, around: &mut affinity_state.around };
             let cost = self.cost(&demand, trial)?;
             // A pod keeps the node for which it waits; otherwise each attempt would evict pods of
             // another node.
@@ -207,23 +207,23 @@ impl<'a> Preemption<'a> {
 
 /// A node as it would be without some of its pods.
 struct Trial<'a> {
-    land: &'a Land,
+    node_index: &'a NodeIndex,
     at: usize,
     node: &'a NodeState,
     load: Load,
     /// Shared data, which must be restored after the trial.
-    around: &'a mut Surroundings,
+    around: &'a mut PodAffinityRules,
 }
 
 impl Trial<'_> {
     fn add(&mut self, tenant: &Tenant<'_>) {
         self.load.add(&tenant.demand.share);
-        self.around.count(self.land, &tenant.who, self.at, tenant.heads());
+        self.around.count(self.node_index, &tenant.who, self.at, tenant.heads());
     }
 
     fn remove(&mut self, tenant: &Tenant<'_>) {
         self.load.remove(&tenant.demand.share);
-        self.around.count(self.land, &tenant.who, self.at, tenant.heads().negated());
+        self.around.count(self.node_index, &tenant.who, self.at, tenant.heads().negated());
     }
 
     fn fits(&mut self, demand: &PodDemand<'_>) -> bool {

@@ -42,16 +42,16 @@ impl Cluster {
     /// Compares two nodes for a pod that is on neither.
     fn is_better(&mut self, pod: &Object, from: &NodeName, to: &NodeName) -> bool {
         let Some(demand) = PodDemand::of(pod).filter(|_| from != to) else { return false };
-        let (from, to) = (self.land.place_of(from), self.land.place_of(to));
+        let (from, to) = (self.node_index.place_of(from), self.node_index.place_of(to));
         let who = Neighbour::of(pod, demand.spec);
         let siblings = |node: usize| -> i64 {
-            let own = self.crowds.around(&who).into_iter();
+            let own = self.pod_groups.around(&who).into_iter();
             let own = own.filter(|crowd| {
                 (&crowd.who.namespace, &crowd.who.owner) == (&who.namespace, &who.owner)
             });
             own.filter_map(|crowd| crowd.on.get(&node)).map(|heads| heads.all).sum()
         };
-        let in_use = |node: usize| in_use(&self.land.nodes[node], &demand.share.assumed);
+        let in_use = |node: usize| in_use(&self.node_index.nodes[node], &demand.share.assumed);
         match siblings(to).cmp(&siblings(from)) {
             Ordering::Less => true,
             Ordering::Equal => {

@@ -6,7 +6,10 @@
 
 use k8s_openapi::api::core::v1::PodSpec;
 
-use super::{demand::PodDemand, land::Land, memory::Outlook, node::NodeState, standing::Standing};
+use super::{
+    demand::PodDemand, node::NodeState, node_fit::NodeFit, node_index::NodeIndex,
+    score_cache::AffinityState,
+};
 
 /// The best score of one plugin.
 pub(super) const SCORE_MAX: i64 = 100;
@@ -16,16 +19,21 @@ const IMAGE_BYTES_MIN: i64 = 23 << 20;
 const IMAGE_BYTES_MAX: i64 = 1000 << 20;
 
 /// Adds the parts of a score that depend on a comparison of nodes.
-pub(super) fn compare(nodes: &[usize], scores: &mut [i64], standing: &Standing, outlook: &Outlook) {
+pub(super) fn compare(
+    nodes: &[usize],
+    scores: &mut [i64],
+    node_fit: &NodeFit,
+    affinity_state: &AffinityState,
+) {
     let of = |all: &Option<Vec<i64>>| {
         all.as_ref().map(|all| nodes.iter().map(|node| all[*node]).collect::<Vec<i64>>())
     };
     let parts = [
-        (3, of(&standing.disliked).map(|all| normalized(all, true))),
-        (2, of(&standing.preferred).map(|all| normalized(all, false))),
-        (2, outlook.around.evenness(nodes)),
-        (2, outlook.around.likes(nodes)),
-        (1, of(&outlook.locality)),
+        (3, of(&node_fit.disliked).map(|all| normalized(all, true))),
+        (2, of(&node_fit.preferred).map(|all| normalized(all, false))),
+        (2, affinity_state.around.evenness(nodes)),
+        (2, affinity_state.around.likes(nodes)),
+        (1, of(&affinity_state.locality)),
     ];
     for (weight, part) in parts {
         for (score, more) in scores.iter_mut().zip(part.into_iter().flatten()) {
@@ -91,13 +99,13 @@ pub(super) fn images(spec: &PodSpec) -> impl Iterator<Item = String> {
 /// The share of a pod's images that each node has, from 0 to 100; `None` when no node has any of
 /// them. Bytes count by the share of nodes that have the image, so that a single node with an image
 /// does not attract all pods.
-pub(super) fn locality(spec: &PodSpec, land: &Land) -> Option<Vec<i64>> {
-    let mut bytes = vec![0; land.nodes.len()];
-    let all = i64::try_from(land.living().count().max(1)).unwrap_or(1);
+pub(super) fn locality(spec: &PodSpec, node_index: &NodeIndex) -> Option<Vec<i64>> {
+    let mut bytes = vec![0; node_index.nodes.len()];
+    let all = i64::try_from(node_index.living().count().max(1)).unwrap_or(1);
     let (mut is_somewhere, mut number) = (false, 0);
     for image in images(spec) {
         number += 1;
-        let Some(holders) = land.images.get(&image) else { continue };
+        let Some(holders) = node_index.images.get(&image) else { continue };
         is_somewhere = true;
         for (node, size) in holders {
             bytes[*node] += size / all * i64::try_from(holders.len()).unwrap_or(0);

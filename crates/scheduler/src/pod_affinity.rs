@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     demand::PodDemand,
     filter,
-    land::{Crowd, Crowds, Heads, Land},
     node::NodeState,
+    node_index::{Crowd, Heads, NodeIndex, PodGroups},
     score::SCORE_MAX,
     terms::{Alike, Constraint, Neighbour},
     topology::Tally,
@@ -35,7 +35,7 @@ struct Spread {
 
 /// The effect of all running pods on pods of one kind.
 #[derive(Clone, Debug)]
-pub(super) struct Surroundings {
+pub(super) struct PodAffinityRules {
     pod: Arc<Neighbour>,
     /// For each affinity term of the pod, the pods that match all terms.
     near: Vec<Tally>,
@@ -53,23 +53,23 @@ pub(super) struct Surroundings {
     needs_labels: bool,
 }
 
-impl Surroundings {
+impl PodAffinityRules {
     pub(super) fn of(
         demand: &PodDemand<'_>,
         pod: &Arc<Neighbour>,
-        land: &Land,
-        crowds: &Crowds,
+        node_index: &NodeIndex,
+        pod_groups: &PodGroups,
     ) -> Self {
         let tallies = |keys: &mut dyn Iterator<Item = &String>| -> Vec<Tally> {
-            keys.map(|key| Tally::new(land.topology(key))).collect()
+            keys.map(|key| Tally::new(node_index.topology(key))).collect()
         };
         let (hard, soft): (Vec<_>, Vec<_>) =
             Constraint::all(demand.spec, pod).into_iter().partition(|c| c.is_hard);
         let spreads = |all: Vec<Constraint>| -> Vec<Spread> {
             let keys: Vec<String> = all.iter().map(|c| c.topology_key.clone()).collect();
-            all.into_iter().map(|c| Spread::of(c, &keys, demand, pod, land)).collect()
+            all.into_iter().map(|c| Spread::of(c, &keys, demand, pod, node_index)).collect()
         };
-        let wants_its_like = pod.affinity.near.iter().all(|t| t.means(pod, &land.namespaces));
+        let wants_its_like = pod.affinity.near.iter().all(|t| t.means(pod, &node_index.namespaces));
         let mut around = Self {
             wants_its_like,
             near: tallies(&mut pod.affinity.near.iter().map(|term| &term.topology_key)),
@@ -81,18 +81,21 @@ impl Surroundings {
             soft: spreads(soft),
             pod: pod.clone(),
         };
-        around.look_at(land, crowds);
+        around.look_at(node_index, pod_groups);
         around
     }
 
-    fn look_at(&mut self, land: &Land, crowds: &Crowds) {
+    fn look_at(&mut self, node_index: &NodeIndex, pod_groups: &PodGroups) {
         let by_owner = |spread: &Spread| matches!(spread.constraint.alike, Alike::Owned(_));
         let is_modest = self.pod.affinity.is_empty() && self.spreads().all(by_owner);
         // There may be many crowds, but only a few matter to a pod without conditions.
-        let crowds: Vec<&Crowd> =
-            if is_modest { crowds.around(&self.pod) } else { crowds.all().collect() };
-        for crowd in crowds {
-            crowd.on.iter().for_each(|(node, heads)| self.count(land, &crowd.who, *node, *heads));
+        let pod_groups: Vec<&Crowd> =
+            if is_modest { pod_groups.around(&self.pod) } else { pod_groups.all().collect() };
+        for crowd in pod_groups {
+            crowd
+                .on
+                .iter()
+                .for_each(|(node, heads)| self.count(node_index, &crowd.who, *node, *heads));
         }
         self.recount();
     }
@@ -103,8 +106,14 @@ impl Surroundings {
 
     /// Counts pods that started on a node, or that ended when the number is negative.
     /// [`recount`](Self::recount) must follow before the counts are used.
-    pub(super) fn count(&mut self, land: &Land, other: &Neighbour, node: usize, heads: Heads) {
-        let (pod, namespaces) = (self.pod.clone(), &land.namespaces);
+    pub(super) fn count(
+        &mut self,
+        node_index: &NodeIndex,
+        other: &Neighbour,
+        node: usize,
+        heads: Heads,
+    ) {
+        let (pod, namespaces) = (self.pod.clone(), &node_index.namespaces);
         let wishes = &pod.affinity;
         if wishes.near.iter().all(|term| term.means(other, namespaces)) {
             self.near.iter_mut().for_each(|tally| tally.add(node, heads.all));
@@ -115,10 +124,10 @@ impl Surroundings {
             }
         }
         for term in other.affinity.apart.iter().filter(|term| term.means(&pod, namespaces)) {
-            raise(&mut self.closed, land, &term.topology_key, node, heads.all);
+            raise(&mut self.closed, node_index, &term.topology_key, node, heads.all);
         }
         let mut like = |weight: i64, key: &str| {
-            raise(&mut self.liked, land, key, node, weight * heads.all);
+            raise(&mut self.liked, node_index, key, node, weight * heads.all);
         };
         for (weight, term) in &wishes.preferred {
             if term.means(other, namespaces) {
@@ -231,11 +240,17 @@ impl Surroundings {
 /// The scale for fractional weights.
 const THOUSAND: i64 = 1000;
 
-fn raise(of: &mut BTreeMap<String, Tally>, land: &Land, key: &str, node: usize, number: i64) {
+fn raise(
+    of: &mut BTreeMap<String, Tally>,
+    node_index: &NodeIndex,
+    key: &str,
+    node: usize,
+    number: i64,
+) {
     if let Some(tally) = of.get_mut(key) {
         return tally.add(node, number);
     }
-    let mut tally = Tally::new(land.topology(key));
+    let mut tally = Tally::new(node_index.topology(key));
     tally.add(node, number);
     of.insert(key.to_owned(), tally);
 }
@@ -248,9 +263,9 @@ impl Spread {
         keys: &[String],
         demand: &PodDemand<'_>,
         pod: &Neighbour,
-        land: &Land,
+        node_index: &NodeIndex,
     ) -> Self {
-        let tally = Tally::new(land.topology(&constraint.topology_key));
+        let tally = Tally::new(node_index.topology(&constraint.topology_key));
         let is_default = matches!(constraint.alike, Alike::Owned(_));
         let all_count = is_default && !filter::selects_nodes(demand.spec);
         let counts = |node: &NodeState| {
@@ -260,7 +275,7 @@ impl Spread {
                 && (constraint.ignores_taints || filter::untolerated(demand, node).is_none())
         };
         let counted: Option<Vec<bool>> =
-            (!all_count).then(|| land.nodes.iter().map(counts).collect());
+            (!all_count).then(|| node_index.nodes.iter().map(counts).collect());
         let mut domains = Vec::new();
         if constraint.is_hard {
             domains = vec![false; tally.topology.domains];

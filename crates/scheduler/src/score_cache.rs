@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     demand::PodDemand,
     filter,
-    land::{Crowds, Heads, Land, crowd_name},
+    node_fit::{NodeFit, wishes},
+    node_index::{Heads, NodeIndex, PodGroups, crowd_name},
+    pod_affinity::PodAffinityRules,
     score,
-    standing::{Standing, wishes},
-    surroundings::Surroundings,
     terms::{Neighbour, topology_keys},
 };
 
@@ -36,19 +36,19 @@ struct Memo<T> {
 
 /// The effect of the running pods on a new pod, and the share of its images that each node has.
 #[derive(Clone, Debug)]
-pub(super) struct Outlook {
-    pub(super) around: Surroundings,
+pub(super) struct AffinityState {
+    pub(super) around: PodAffinityRules,
     pub(super) locality: Option<Vec<i64>>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct ScoreCache {
     steps: Vec<Step>,
-    standings: BTreeMap<String, Memo<Standing>>,
-    outlooks: BTreeMap<String, Memo<Outlook>>,
+    standings: BTreeMap<String, Memo<NodeFit>>,
+    outlooks: BTreeMap<String, Memo<AffinityState>>,
 }
 
-impl Memory {
+impl ScoreCache {
     /// Records that pods started or ended on a node; must be called for every such pod.
     pub(super) fn note(&mut self, node: usize, who: &Arc<Neighbour>, heads: Heads) {
         if self.steps.len() >= STEPS_MAX {
@@ -68,48 +68,51 @@ impl Memory {
     pub(super) fn look(
         &mut self,
         demand: &PodDemand<'_>,
-        land: &mut Land,
-        crowds: &Crowds,
-    ) -> (&Standing, &mut Outlook) {
-        let (wishes, kin) = (wishes(demand), Kin::of(demand));
-        land.expect(topology_keys(demand.spec, &kin.who));
-        let land = &*land;
+        node_index: &mut NodeIndex,
+        pod_groups: &PodGroups,
+    ) -> (&NodeFit, &mut AffinityState) {
+        let (wishes, signature) = (wishes(demand), PodSignature::of(demand));
+        node_index.expect(topology_keys(demand.spec, &signature.who));
+        let node_index = &*node_index;
         let is_full = |known: bool, number: usize| !known && number >= KINDS_MAX;
         if is_full(self.standings.contains_key(&wishes), self.standings.len())
-            || is_full(self.outlooks.contains_key(&kin.name), self.outlooks.len())
+            || is_full(self.outlooks.contains_key(&signature.name), self.outlooks.len())
         {
             self.forget();
         }
         let steps = self.steps.len();
-        let standing = self.standings.entry(wishes).or_insert_with(|| {
-            let value = Standing::of(demand, land);
+        let node_fit = self.standings.entry(wishes).or_insert_with(|| {
+            let value = NodeFit::of(demand, node_index);
             Memo { value, steps }
         });
-        for step in &self.steps[standing.steps..] {
-            standing.value.look_again(demand, land, step.node);
+        for step in &self.steps[node_fit.steps..] {
+            node_fit.value.look_again(demand, node_index, step.node);
         }
-        let outlook = self.outlooks.entry(kin.name).or_insert_with(|| {
-            let around = Surroundings::of(demand, &kin.who, land, crowds);
-            Memo { value: Outlook { around, locality: score::locality(demand.spec, land) }, steps }
-        });
-        if outlook.steps < steps {
-            for step in &self.steps[outlook.steps..] {
-                outlook.value.around.count(land, &step.who, step.node, step.heads);
+        let affinity_state = self.outlooks.entry(signature.name).or_insert_with(|| {
+            let around = PodAffinityRules::of(demand, &signature.who, node_index, pod_groups);
+            Memo {
+                value: AffinityState { around, locality: score::locality(demand.spec, node_index) },
+                steps,
             }
-            outlook.value.around.recount();
+        });
+        if affinity_state.steps < steps {
+            for step in &self.steps[affinity_state.steps..] {
+                affinity_state.value.around.count(node_index, &step.who, step.node, step.heads);
+            }
+            affinity_state.value.around.recount();
         }
-        (standing.steps, outlook.steps) = (steps, steps);
-        (&standing.value, &mut outlook.value)
+        (node_fit.steps, affinity_state.steps) = (steps, steps);
+        (&node_fit.value, &mut affinity_state.value)
     }
 }
 
 /// The group of a pod: pods of one group have the same outlook.
-struct Kin {
+struct PodSignature {
     name: String,
     who: Arc<Neighbour>,
 }
 
-impl Kin {
+impl PodSignature {
     fn of(demand: &PodDemand<'_>) -> Self {
         let who = Arc::new(Neighbour::of(demand.object, demand.spec));
         let mut name = crowd_name(&who, demand.spec).to_string();

@@ -17,7 +17,7 @@ use super::{
 
 /// The nodes, with an index by name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Land {
+pub(super) struct NodeIndex {
     pub(super) nodes: Vec<NodeState>,
     /// The hashes of the nodes' names.
     pub(super) hashes: Vec<u64>,
@@ -29,7 +29,7 @@ pub(super) struct Land {
     topologies: BTreeMap<String, OnceLock<Arc<Topology>>>,
 }
 
-impl Land {
+impl NodeIndex {
     /// The existing nodes, with their indexes.
     pub(super) fn living(&self) -> impl Iterator<Item = (usize, &NodeState)> {
         self.nodes.iter().enumerate().filter(|(_, node)| node.is_there)
@@ -116,14 +116,14 @@ pub(super) struct Crowd {
 
 /// All pods that have a node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Crowds {
+pub(super) struct PodGroups {
     /// By [`crowd_name`].
     all: BTreeMap<Arc<str>, Crowd>,
     /// The crowds whose pods set conditions for other pods.
     choosy: BTreeSet<Arc<str>>,
 }
 
-impl Crowds {
+impl PodGroups {
     pub(super) fn add(&mut self, name: &Arc<str>, who: &Arc<Neighbour>, node: usize, heads: Heads) {
         let crowd = self
             .all

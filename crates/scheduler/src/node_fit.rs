@@ -3,11 +3,11 @@
 
 use std::fmt::Write as _;
 
-use super::{demand::PodDemand, filter, land::Land, node::NodeState, score};
+use super::{demand::PodDemand, filter, node::NodeState, node_index::NodeIndex, score};
 
 /// The result for each node, by its index.
 #[derive(Clone, Debug)]
-pub(super) struct Standing {
+pub(super) struct NodeFit {
     /// Whether the pod can run on the node, apart from free resources and the pods there.
     is_open: Vec<bool>,
     /// How well the pod fits; `None` for a node without enough free resources.
@@ -18,28 +18,33 @@ pub(super) struct Standing {
     pub(super) preferred: Option<Vec<i64>>,
 }
 
-impl Standing {
-    pub(super) fn of(demand: &PodDemand<'_>, land: &Land) -> Self {
+impl NodeFit {
+    pub(super) fn of(demand: &PodDemand<'_>, node_index: &NodeIndex) -> Self {
         let is_open = |node: &NodeState| node.is_there && filter::refusal(demand, node).is_none();
         let weigh = |weight: fn(&PodDemand<'_>, &NodeState) -> i64| {
-            let all: Vec<i64> = land.nodes.iter().map(|node| weight(demand, node)).collect();
+            let all: Vec<i64> = node_index.nodes.iter().map(|node| weight(demand, node)).collect();
             all.iter().any(|weight| *weight != 0).then_some(all)
         };
-        let mut standing = Self {
-            is_open: land.nodes.iter().map(is_open).collect(),
-            room: vec![None; land.nodes.len()],
+        let mut node_fit = Self {
+            is_open: node_index.nodes.iter().map(is_open).collect(),
+            room: vec![None; node_index.nodes.len()],
             disliked: weigh(filter::disliked),
             preferred: weigh(filter::preferred),
         };
-        (0..land.nodes.len()).for_each(|node| standing.look_again(demand, land, node));
-        standing
+        (0..node_index.nodes.len()).for_each(|node| node_fit.look_again(demand, node_index, node));
+        node_fit
     }
 
     /// Checks the free resources of a node again, after pods started or ended there.
-    pub(super) fn look_again(&mut self, demand: &PodDemand<'_>, land: &Land, node: usize) {
+    pub(super) fn look_again(
+        &mut self,
+        demand: &PodDemand<'_>,
+        node_index: &NodeIndex,
+        node: usize,
+    ) {
         // A node that was added later has no entry.
         if let Some(true) = self.is_open.get(node) {
-            let state = &land.nodes[node];
+            let state = &node_index.nodes[node];
             let has_room = filter::has_room(demand, state, &state.load);
             self.room[node] = has_room.then(|| score::of_room(demand, state));
         }
