@@ -8,7 +8,7 @@ use std::{
 };
 
 use mainstay::{
-    controllers::{Agenda, Inputs, Pool, Timing, survivors::Survivors},
+    controllers::{Inputs, Pool, Timing, WorkQueue, survivors::Survivors},
     model::{Object, RequestId, Timestamp},
     scheduler::Cluster,
     state::{ClusterConfig, Command, Entry, Expect, Op, Part, State, View},
@@ -159,7 +159,7 @@ impl Log {
 
     /// Runs rounds of the controllers until they plan no more commands; returns the time that the
     /// controllers took.
-    fn settle(&mut self, agenda: &mut Agenda) -> Duration {
+    fn settle(&mut self, work_queue: &mut WorkQueue) -> Duration {
         let (last_heard, timing, survivors) =
             (BTreeMap::new(), Timing::default(), Survivors::default());
         let (pool, unheard) = (Pool::default(), BTreeSet::new());
@@ -180,7 +180,7 @@ impl Log {
                 pool: &pool,
             };
             let begun = Instant::now();
-            let planned = agenda.round(self.state.view(), &inputs);
+            let planned = work_queue.round(self.state.view(), &inputs);
             spent += begun.elapsed();
             let commands: Vec<Command> = planned.into_iter().flat_map(|p| p.commands).collect();
             if commands.is_empty() {
@@ -194,7 +194,7 @@ impl Log {
 /// Measures the time until one of 10,000 Deployments has a second pod planned.
 fn one_change(state: State) -> Result<()> {
     let mut log = Log { state, entries: 1 << 64 };
-    let mut agenda = Agenda::default();
+    let mut work_queue = WorkQueue::default();
     let deployment = |number: usize, replicas: usize| {
         let app = format!("app{number}");
         let container = json!({ "name": "c", "image": "c:1",
@@ -206,11 +206,11 @@ fn one_change(state: State) -> Result<()> {
                     "spec": { "containers": [container] } } } })
     };
     log.put((0..PODS).map(|number| deployment(number, 1)))?;
-    log.settle(&mut agenda);
+    log.settle(&mut work_queue);
     let mut times = Vec::new();
     for number in 0..TIMES {
         log.put([deployment(number * 7, 2)].into_iter())?;
-        times.push(log.settle(&mut agenda).as_secs_f64() * 1000.0);
+        times.push(log.settle(&mut work_queue).as_secs_f64() * 1000.0);
     }
     tell("one change among 10,000 workloads", "ms", times, |median| median <= 5.0);
     Ok(())

@@ -10,7 +10,7 @@ use model::{Key, Object, Timestamp, fnv1a, fnv1a_from, name_suffix};
 use serde::Serialize;
 use state::{Command, Expect, NewEvent, Op, Part, View};
 
-use super::{Plan, size};
+use super::{ReconcileResult, size};
 
 /// Longest prefix of a generated name, so that prefix and suffix fit 63 characters.
 pub(super) const PREFIX_MAX: usize = 58;
@@ -183,8 +183,8 @@ impl Batch {
     }
 
     /// A plan whose only command has all operations.
-    pub(super) fn into_plan(self, wake_at: Option<Timestamp>) -> Plan {
-        Plan { commands: self.into_commands(), wake_at, ..Plan::default() }
+    pub(super) fn into_result(self, wake_at: Option<Timestamp>) -> ReconcileResult {
+        ReconcileResult { commands: self.into_commands(), wake_at, ..ReconcileResult::default() }
     }
 }
 

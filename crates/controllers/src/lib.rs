@@ -1,7 +1,7 @@
 //! Controllers compute commands from a View and the time.
 //!
-//! In: a [`View`], the changes since the last round, and [`Inputs`]. Out: a [`Plan`] for each
-//! object that a change affects. `leader::Driver` holds an [`Agenda`]: it asks for a round,
+//! In: a [`View`], the changes since the last round, and [`Inputs`]. Out: a [`ReconcileResult`] for
+//! each object that a change affects. `leader::Driver` holds an [`WorkQueue`]: it asks for a round,
 //! and asks again when the commands are applied or when `wake_at` has come.
 //!
 //! A controller names the objects that a change affects and plans one object at a time, so that the
@@ -26,7 +26,6 @@ use state::{Change, Command, View};
 
 use self::{cluster::roster::Witnesses, survivors::Survivors};
 
-mod agenda;
 mod batch;
 mod condition;
 mod order;
@@ -35,14 +34,15 @@ pub mod pods;
 mod size;
 #[cfg(test)]
 mod tests;
+mod work_queue;
 
-pub use agenda::{Agenda, Proposal};
 pub use delivery::{
     forecast::{Forecast, forecast},
     notices::{Hearer, notices},
 };
 pub use network::{acme, load_balancer::clashes, pool::Pool};
 pub use size::chunks_by_bytes;
+pub use work_queue::{Proposal, WorkQueue};
 pub use workloads::autoscaler;
 
 /// The inputs of a controller in addition to the View.
@@ -131,7 +131,7 @@ impl Default for Timing {
 
 /// The commands for one object, the time to plan it again, and the reasons why it waits.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Plan {
+pub struct ReconcileResult {
     /// The commands, in the order of their proposal; each is applied completely or refused.
     pub commands: Vec<Command>,
     /// The time to plan this object again, even if nothing changes.
@@ -167,7 +167,7 @@ pub struct Controller {
     pub all: fn(&View) -> BTreeSet<Key>,
     /// Plans the next step towards the desired state of one object. A settled object gives no
     /// commands.
-    pub plan: fn(&View, &Key, &Inputs<'_>) -> Plan,
+    pub reconcile: fn(&View, &Key, &Inputs<'_>) -> ReconcileResult,
 }
 
 /// Most commands of one log entry, however small: an entry is repeated as a whole when one of its

@@ -477,7 +477,7 @@ impl SettledView {
 /// before it runs a commit, however long that takes. From then on the agent waits at most as long
 /// as nodes are awaited.
 #[derive(Debug)]
-pub struct Homecoming {
+pub struct NodeRejoin {
     node: NodeName,
     /// The number of survivors that the agent has reported; `None` before its report.
     brought: Option<usize>,
@@ -500,7 +500,7 @@ pub enum Next {
     Tell,
 }
 
-impl Homecoming {
+impl NodeRejoin {
     /// A new session, in the cluster with this id.
     pub fn of(hello: &Hello, cluster: &str) -> Self {
         let elsewhere = !hello.cluster.is_empty() && hello.cluster != cluster;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use controllers::{
-    Agenda, Inputs, Pool, Proposal, Timing,
+    Inputs, Pool, Proposal, Timing, WorkQueue,
     cluster::roster::Witnesses,
     survivors::{SettledView, Survivors},
 };
@@ -58,7 +58,7 @@ pub struct ServerFacts {
 #[derive(Clone, Debug)]
 pub struct Driver {
     config: Arc<DriverConfig>,
-    agenda: Agenda,
+    work_queue: WorkQueue,
     /// The uptime when this server became the leader.
     start: Duration,
     addresses: Vec<SocketAddr>,
@@ -84,7 +84,7 @@ impl Driver {
         clock.note(clocks);
         Self {
             config,
-            agenda: Agenda::default(),
+            work_queue: WorkQueue::default(),
             start: clocks.uptime,
             addresses: Vec::new(),
             survivors: Arc::default(),
@@ -95,7 +95,7 @@ impl Driver {
 
     /// A driver that knows as much, and plans every object again.
     pub fn anew(&self) -> Self {
-        Self { agenda: Agenda::default(), ..self.clone() }
+        Self { work_queue: WorkQueue::default(), ..self.clone() }
     }
 
     /// The plans that are due, each with commands; none while the controllers rest. Before the next
@@ -111,7 +111,7 @@ impl Driver {
         let was_set = self.clock.note(clocks);
         // No change of State shows which objects these affect.
         if self.has_news(agents) || self.addresses != servers.addresses || was_set {
-            self.agenda = Agenda::default();
+            self.work_queue = WorkQueue::default();
         }
         self.addresses = servers.addresses;
         self.survivors.clone_from(agents.survivors());
@@ -133,7 +133,7 @@ impl Driver {
             survivors: &self.survivors,
             pool,
         };
-        let mut planned = self.agenda.round(view, &inputs);
+        let mut planned = self.work_queue.round(view, &inputs);
         planned.retain(|proposal| !proposal.commands.is_empty());
         planned
     }
@@ -200,7 +200,7 @@ impl Driver {
 
     /// When to ask for the next plans if nothing changes before; `None` when nothing is timed.
     pub fn wake_at(&self) -> Option<Timestamp> {
-        self.agenda.wake_at()
+        self.work_queue.wake_at()
     }
 
     /// Notes the outcomes of the plans' commands, and returns the refused commands.
@@ -228,6 +228,6 @@ impl Driver {
     /// Notes that a plan was not carried out: its object is planned again some seconds later, or
     /// when a change affects it.
     pub fn put_off(&mut self, proposal: &Proposal, now: Timestamp) {
-        self.agenda.refused(proposal, now);
+        self.work_queue.refused(proposal, now);
     }
 }

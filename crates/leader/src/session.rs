@@ -3,7 +3,7 @@
 use controllers::{
     cluster::{agent_reports, assign::SentState, server_node},
     resume,
-    survivors::{Homecoming, Next},
+    survivors::{Next, NodeRejoin},
 };
 use model::{
     NodeName, Timestamp,
@@ -33,7 +33,7 @@ pub enum SessionWork {
 /// its node, and then each change.
 #[derive(Debug)]
 pub struct Session {
-    home: Homecoming,
+    home: NodeRejoin,
     sent: SentState,
     /// Seconds for which the nodes of an earlier cluster are awaited.
     return_seconds: i64,
@@ -45,7 +45,7 @@ impl Session {
     /// For the agent that says hello. [`greeting`] and [`welcome`] come first.
     pub fn new(hello: &Hello, view: &View, return_seconds: i64) -> Self {
         Self {
-            home: Homecoming::of(hello, cluster(view)),
+            home: NodeRejoin::of(hello, cluster(view)),
             sent: SentState::nothing(hello.node.clone()),
             return_seconds,
             wait: None,

@@ -7,11 +7,11 @@ use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use model::{Key, Object, Selector};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Fills in the rules of aggregated roles.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "clusterrole-aggregation-controller", affected, all, plan };
+    Controller { name: "clusterrole-aggregation-controller", affected, all, reconcile };
 
 /// The aggregated roles, each with its selectors.
 fn aggregates(view: &View) -> impl Iterator<Item = (&Object, &ClusterRole, Vec<Selector>)> {
@@ -42,7 +42,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     touched.map(|(object, ..)| object.key().clone()).collect()
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let found = aggregates(view).find(|(object, ..)| object.key() == key);
     if let Some((object, role, selectors)) = found.filter(|(object, ..)| !object.is_terminating()) {
@@ -51,7 +51,7 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             batch.update(object, &ClusterRole { rules, ..role.clone() });
         }
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// The rules of all selected roles, each once, in the order of selectors and names.

@@ -13,7 +13,7 @@ use model::{GroupKind, Key, Object, Timestamp};
 use serde_json::{Value, json};
 use state::{Change, Command, Expect, Op, Part, View};
 
-use crate::{Controller, Inputs, Plan};
+use crate::{Controller, Inputs, ReconcileResult};
 
 /// Most objects of a kind that one step deletes; the next step deletes further ones. This limits
 /// the size of one log entry.
@@ -21,7 +21,7 @@ const BATCH_MAX: usize = 500;
 
 /// Deletes definitions with their objects, and reuses names that have become free.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "crd-finalizer-controller", affected, all, plan };
+    Controller { name: "crd-finalizer-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     let kind = GroupKind::of::<CustomResourceDefinition>();
@@ -48,15 +48,15 @@ fn group_of(object: &Object) -> Option<&str> {
     object.view::<CustomResourceDefinition>().map(|typed| typed.spec.group.as_str())
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let found = view.object(key).and_then(|o| Some((o, o.view::<CustomResourceDefinition>()?)));
-    let Some((object, typed)) = found else { return Plan::default() };
+    let Some((object, typed)) = found else { return ReconcileResult::default() };
     let ops = match object.is_terminating() {
         true => end(view, object, typed, inputs.now),
         false => ask_again(view, object, inputs.now).into_iter().collect(),
     };
     let commands = if ops.is_empty() { Vec::new() } else { vec![Command::Write(ops)] };
-    Plan { commands, ..Plan::default() }
+    ReconcileResult { commands, ..ReconcileResult::default() }
 }
 
 /// Deletes the objects of a definition; removes its finalizer when there are none.

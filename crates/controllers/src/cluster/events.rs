@@ -6,11 +6,11 @@ use k8s_openapi::api::core::v1::Event;
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Deletes every event after its lifetime.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "event-ttl-controller", affected, all, plan };
+    Controller { name: "event-ttl-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Event>(), None).map(|o| o.key().clone()).collect()
@@ -20,16 +20,16 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<Event>() { crate::still(&change.key, view) } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(last) = last_said(object) else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(last) = last_said(object) else { return ReconcileResult::default() };
     let over = last.plus_seconds(inputs.timing.event_ttl_seconds);
     if over > inputs.now {
-        return Plan { wake_at: Some(over), ..Plan::default() };
+        return ReconcileResult { wake_at: Some(over), ..ReconcileResult::default() };
     }
     let mut batch = Batch::default();
     batch.delete(object);
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn last_said(object: &Object) -> Option<Timestamp> {

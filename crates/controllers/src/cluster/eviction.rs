@@ -16,12 +16,12 @@ use super::{
     node::{is_execute, is_unknown, node_taints},
     roster,
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, pods, storage::volume::is_folder};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods, storage::volume::is_folder};
 
 const NAME: &str = "taint-eviction-controller";
 
 /// Evicts pods. Its objects are the nodes, including deleted nodes that still have pods.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     let nodes = view.of_kind(&GroupKind::of::<Node>(), None).map(|o| o.key().clone());
@@ -48,7 +48,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     node.into_iter().filter(matters).collect()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let mut wake_at: Option<Timestamp> = None;
     let node = view.object(key).and_then(|o| o.view::<Node>());
@@ -91,7 +91,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
             None => {}
         }
     }
-    batch.into_plan(wake_at)
+    batch.into_result(wake_at)
 }
 
 /// Whether a pod has a volume that is a folder of its node.

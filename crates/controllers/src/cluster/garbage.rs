@@ -15,7 +15,7 @@ use model::{GroupKind, Key, Object};
 use serde_json::Value;
 use state::{Change, Command, Expect, Op, Part, View};
 
-use crate::{Controller, Inputs, Plan, size};
+use crate::{Controller, Inputs, ReconcileResult, size};
 
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
@@ -24,7 +24,7 @@ const BATCH_MAX: usize = 100;
 
 /// Handles objects that have owners, and owners that wait for their dependents.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "garbage-collector-controller", affected, all, plan };
+    Controller { name: "garbage-collector-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.objects().filter(|o| matters(o)).map(|o| o.key().clone()).collect()
@@ -103,15 +103,15 @@ fn owned<'a>(view: &'a View, owner: &'a Object) -> impl Iterator<Item = &'a Obje
     dependents.filter(move |o| namespace.is_empty() || o.key().namespace == *namespace)
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
     let ops = match waits(object) {
         Some(FOREGROUND) => finish_foreground(view, object),
         Some(_) => release(view, object),
         None => collect(view, object),
     };
     let commands = if ops.is_empty() { Vec::new() } else { vec![Command::Write(ops)] };
-    Plan { commands, ..Plan::default() }
+    ReconcileResult { commands, ..ReconcileResult::default() }
 }
 
 /// Deletes an object whose owners are all gone. An object with a remaining owner drops its

@@ -18,7 +18,7 @@ use model::{GroupKind, Key, NodeName, Object, Timestamp};
 use state::{Change, View};
 
 use super::node;
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The namespace of the nodes' Leases.
 const NAMESPACE: &str = "kube-node-lease";
@@ -29,7 +29,7 @@ const LEASE_SECONDS: i64 = 3600;
 
 /// Maintains the Lease of every node.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "node-lease-controller", affected, all, plan };
+    Controller { name: "node-lease-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Node>(), None).map(|o| o.key().clone()).collect()
@@ -46,13 +46,13 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some((object, node)) = view.object(key).and_then(|o| Some((o, o.view::<Node>()?))) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let namespace = view.object(&Key::of::<Namespace>("", NAMESPACE));
     if object.is_terminating() || namespace.is_none_or(Object::is_terminating) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let last_heard =
         inputs.last_heard.get(&NodeName::new(&key.name)).copied().unwrap_or(inputs.now);
@@ -70,7 +70,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         last_heard
     });
     let next = renewed.plus_seconds(LEASE_SECONDS / 2).max(inputs.now.plus_seconds(1));
-    batch.into_plan(silence.is_none().then_some(next))
+    batch.into_result(silence.is_none().then_some(next))
 }
 
 /// The time of a Lease's last renewal, if its content is still correct.

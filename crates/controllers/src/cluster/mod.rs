@@ -8,7 +8,7 @@ pub mod assign;
 pub mod extension_auth;
 pub mod extension_status;
 pub mod mirror_pod;
-pub mod namesake;
+pub mod name_conflict;
 pub mod rebalance;
 pub mod roster;
 pub mod rotation;

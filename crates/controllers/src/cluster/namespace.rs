@@ -11,7 +11,7 @@ use k8s_openapi::{
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Namespaces that exist in every cluster.
 const BUILT_IN: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
@@ -28,7 +28,7 @@ const CONTENT: &str = "kubernetes";
 
 /// Maintains namespaces, and deletes the objects of those that are being deleted.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "namespace-controller", affected, all, plan };
+    Controller { name: "namespace-controller", affected, all, reconcile };
 
 fn key(name: &str) -> Key {
     Key::of::<Namespace>("", name)
@@ -50,7 +50,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if account || root_ca || closing { [namespace].into() } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     match view.object(key) {
         None if BUILT_IN.contains(&key.name.as_str()) => batch.create(&built_in(&key.name)),
@@ -64,7 +64,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
             keep_root_ca(view, &key.name, inputs.root_ca, &mut batch);
         }
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn built_in(name: &str) -> Namespace {

@@ -17,7 +17,7 @@ use super::{
     agent_reports::is_extended,
     server_node::{ROLE, server_of},
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, pods, survivors};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods, survivors};
 
 pub(crate) const NAME: &str = "node-controller";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
@@ -52,7 +52,7 @@ const DISRUPTED_PERCENT: usize = 55;
 const MONITOR_SECONDS: i64 = 5;
 
 /// Maintains the conditions and taints of every node.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Node>(), None).map(|o| o.key().clone()).collect()
@@ -77,9 +77,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some((object, node)) = view.object(key).and_then(|o| Some((o, o.view::<Node>()?))) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let mut node = node.clone();
     let mut batch = Batch::default();
@@ -93,7 +93,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         }
         if !has_spoken(&node) {
             // The agent has not reported any conditions yet.
-            return batch.into_plan(Some(until));
+            return batch.into_result(Some(until));
         }
     }
     match silence {
@@ -127,7 +127,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if live.is_none_or(|live| live.status != node.status) {
         batch.status(object, &node.status);
     }
-    batch.into_plan(Some(wake_at))
+    batch.into_result(Some(wake_at))
 }
 
 /// Makes all extended resources of a node available to pods.

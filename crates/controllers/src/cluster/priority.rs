@@ -9,11 +9,11 @@ use kinds::SYSTEM_PRIORITY_CLASSES;
 use model::Key;
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Creates the system's PriorityClasses.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "system-priority-class-controller", affected, all, plan };
+    Controller { name: "system-priority-class-controller", affected, all, reconcile };
 
 fn all(_view: &View) -> BTreeSet<Key> {
     SYSTEM_PRIORITY_CLASSES.iter().map(|(name, _)| Key::of::<PriorityClass>("", name)).collect()
@@ -27,7 +27,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 }
 
 /// An existing class is not changed: users may only change its description, and that change stays.
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let class = SYSTEM_PRIORITY_CLASSES.iter().find(|(name, _)| key.name == *name);
     if let (None, Some((name, value))) = (view.object(key), class) {
@@ -40,5 +40,5 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             ..PriorityClass::default()
         });
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }

@@ -11,11 +11,11 @@ use kinds::usage::{self, Amounts};
 use model::{GroupKind, Key, Object};
 use state::{Change, Command, Expect, Op, Part, View};
 
-use crate::{Controller, Inputs, Plan};
+use crate::{Controller, Inputs, ReconcileResult};
 
 /// Maintains the status of every ResourceQuota.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "resourcequota-controller", affected, all, plan };
+    Controller { name: "resourcequota-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<ResourceQuota>(), None).map(|o| o.key().clone()).collect()
@@ -43,10 +43,10 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     quotas
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let put = view.object(key).and_then(|object| recounted(view, object));
     let commands = put.map(|put| Command::Write(vec![put])).into_iter().collect();
-    Plan { commands, ..Plan::default() }
+    ReconcileResult { commands, ..ReconcileResult::default() }
 }
 
 /// The quota with its new status; `None` when the counts are the same.

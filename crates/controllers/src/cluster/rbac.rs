@@ -15,7 +15,7 @@ use k8s_openapi::{
 use model::{Key, Object};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
@@ -25,7 +25,7 @@ const AGGREGATE_TO: &str = "rbac.authorization.k8s.io/aggregate-to-";
 
 /// Maintains the built-in roles and bindings.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "bootstrap-rbac-controller", affected, all, plan };
+    Controller { name: "bootstrap-rbac-controller", affected, all, reconcile };
 
 /// Verbs, API groups and resources, each as a list with commas; or verbs and paths.
 enum Rule {
@@ -232,11 +232,11 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if ours && all(view).contains(&change.key) { [change.key.clone()].into() } else { [].into() }
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let live = view.object(key);
     if live.is_some_and(is_left_alone) {
-        return batch.into_plan(None);
+        return batch.into_result(None);
     }
     let name = key.name.as_str();
     if let Some(of) = ROLES.iter().find(|role| key.is::<ClusterRole>() && role.name == name) {
@@ -252,7 +252,7 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             Some((live, found)) => rebind(&mut batch, live, found, wanted),
         }
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// Whether changes to a built-in role or binding stay.

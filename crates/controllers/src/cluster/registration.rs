@@ -13,7 +13,7 @@ use k8s_openapi::{
 use model::{GroupKind, Key, Timestamp};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 
@@ -22,7 +22,7 @@ const CUSTOM_PRIORITY: (i32, i32) = (1000, 100);
 
 /// Maintains an APIService for every served group and version.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "apiservice-registration-controller", affected, all, plan };
+    Controller { name: "apiservice-registration-controller", affected, all, reconcile };
 
 /// A group and a version.
 type GroupVersion<'a> = (&'a str, &'a str);
@@ -71,17 +71,17 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     }
 }
 
-fn plan(view: &View, at: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, at: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let wanted = served(view, &at.name);
     let live = view.object(at).and_then(|o| Some((o, o.view::<APIService>()?)));
     if live.is_some_and(|(_, service)| !is_local(service)) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let Some((group_version, Registration { managed, priorities })) = wanted else {
         let ours = live.filter(|(object, _)| !object.is_terminating());
         ours.into_iter().for_each(|(object, _)| batch.delete(object));
-        return batch.into_plan(None);
+        return batch.into_result(None);
     };
     let spec = spec(group_version, priorities);
     let Some((object, found)) = live else {
@@ -90,7 +90,7 @@ fn plan(view: &View, at: &Key, inputs: &Inputs<'_>) -> Plan {
         let metadata =
             ObjectMeta { name: Some(name), labels: Some(labels), ..ObjectMeta::default() };
         batch.create(&APIService { metadata, spec: Some(spec), status: None });
-        return batch.into_plan(None);
+        return batch.into_result(None);
     };
     if found.spec.as_ref() != Some(&spec) {
         batch.update(object, &APIService { spec: Some(spec), ..found.clone() });
@@ -98,7 +98,7 @@ fn plan(view: &View, at: &Key, inputs: &Inputs<'_>) -> Plan {
     if !is_available(found) {
         batch.status(object, &available(inputs.now));
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn spec((group, version): GroupVersion<'_>, (of_group, of_version): (i32, i32)) -> APIServiceSpec {

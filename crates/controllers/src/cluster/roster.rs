@@ -22,7 +22,7 @@ use model::{
 };
 use state::{Change, Expect, Op, Part, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch, pods::FENCED_SECONDS, survivors};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods::FENCED_SECONDS, survivors};
 
 const NAMESPACE: &str = "kube-system";
 
@@ -41,7 +41,7 @@ pub(crate) const RECHECK_SECONDS: i64 = 5;
 
 /// Publishes and retires rosters.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "roster-controller", affected, all, plan };
+    Controller { name: "roster-controller", affected, all, reconcile };
 
 type Members = BTreeSet<NodeName>;
 
@@ -194,7 +194,7 @@ fn has_sets(view: &View) -> bool {
     view.of_kind(&GroupKind::of::<StatefulSet>(), None).next().is_some()
 }
 
-fn plan(view: &View, record: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, record: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     if let Some(previous) = view.object(&key(PREVIOUS_ROSTERS))
         && !view.of_kind(&GroupKind::of::<Node>(), None).any(survivors::is_missing)
@@ -203,11 +203,11 @@ fn plan(view: &View, record: &Key, inputs: &Inputs<'_>) -> Plan {
     }
     let live = view.object(record);
     if live.is_none() && !has_sets(view) {
-        return batch.into_plan(None);
+        return batch.into_result(None);
     }
     let recheck = inputs.now.plus_seconds(RECHECK_SECONDS);
     if live.is_none() && !inputs.witnesses.may_publish {
-        return batch.into_plan(Some(recheck));
+        return batch.into_result(Some(recheck));
     }
     let present = view.agent_nodes().filter(|(object, _)| !survivors::is_missing(object));
     let nodes: Members = present.map(|(object, _)| NodeName::new(&object.key().name)).collect();
@@ -235,7 +235,7 @@ fn plan(view: &View, record: &Key, inputs: &Inputs<'_>) -> Plan {
             None => batch.create(&wanted),
         }
     }
-    batch.into_plan(wake_at)
+    batch.into_result(wake_at)
 }
 
 /// The time from which an older roster cannot have renewed a lease within the fencing period. A

@@ -14,7 +14,8 @@ use state::{Change, Command, View};
 
 use super::{eviction, pod_group};
 use crate::{
-    Controller, Inputs, Note, Plan, batch::Batch, order, pods, survivors, workloads::disruption,
+    Controller, Inputs, Note, ReconcileResult, batch::Batch, order, pods, survivors,
+    workloads::disruption,
 };
 
 pub(crate) const NAME: &str = "default-scheduler";
@@ -25,7 +26,7 @@ const BY_PREEMPTION: (&str, &str) =
     ("PreemptionByScheduler", "default-scheduler: preempting to accommodate a higher priority pod");
 
 /// Binds pods to nodes. Its only object is the queue of waiting pods.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn queue() -> BTreeSet<Key> {
     [Key::new(GroupKind::new(kinds::GROUP, "Queue"), "", "pods")].into()
@@ -93,22 +94,22 @@ fn of_node(object: Option<&Object>) -> Option<NodeView> {
     Some((node.spec.clone(), node.metadata.labels.clone(), terminating, awaited, kept))
 }
 
-fn plan(view: &View, _queue: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, _queue: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     plan_on(&mut Cluster::of(view), view, inputs)
 }
 
 /// Plans with a `cluster` that has the same state as the View.
-pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -> Plan {
+pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut waiting: Vec<(&Object, &Pod)> = view
         .pods_waiting()
         .filter_map(|o| Some((o, o.view::<Pod>()?)))
         .filter(|(object, pod)| pods::is_active(object, pod) && is_ours(pod))
         .collect();
     if waiting.is_empty() {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     waiting.sort_by_key(|(object, pod)| order(object, pod));
-    let mut plan = Plan::default();
+    let mut plan = ReconcileResult::default();
     let mut failed: BTreeMap<&str, (&Pod, Why)> = BTreeMap::new();
     let mut preemption: Option<Preemption<'_>> = None;
     let mut offers = survivors::Offers::of(view, inputs.survivors);
@@ -189,7 +190,7 @@ fn place_group(
     group: &Key,
     members: Vec<(&Object, &Pod)>,
     now: Timestamp,
-    plan: &mut Plan,
+    plan: &mut ReconcileResult,
 ) {
     let (assumed, running) = (cluster.assumed(), pod_group::placed(view, group));
     let mut nodes = Vec::new();
@@ -231,7 +232,14 @@ fn place_group(
 }
 
 /// Evicts pods to make room for a pod of higher priority, which waits for their node.
-fn preempt(object: &Object, pod: &Pod, why: &Why, room: Room<'_>, now: Timestamp, plan: &mut Plan) {
+fn preempt(
+    object: &Object,
+    pod: &Pod,
+    why: &Why,
+    room: Room<'_>,
+    now: Timestamp,
+    plan: &mut ReconcileResult,
+) {
     let Room { node, victims } = room;
     let mut batch = Batch::default();
     for victim in victims {
@@ -266,7 +274,7 @@ fn order<'a>(object: &'a Object, pod: &Pod) -> (std::cmp::Reverse<i32>, Timestam
     (std::cmp::Reverse(priority), born, object.key())
 }
 
-fn bind(pod: &Object, node: &model::NodeName, plan: &mut Plan) {
+fn bind(pod: &Object, node: &model::NodeName, plan: &mut ReconcileResult) {
     let key = pod.key();
     let (pod_key, uid, node) = (key.clone(), pod.uid().to_owned(), node.clone());
     let mut batch = Batch::default();
@@ -300,7 +308,7 @@ impl Wait {
 /// The end of Kubernetes' message for a pod whose policy forbids it to evict other pods.
 const POLITE: &str = " preemption: not eligible due to preemptionPolicy=Never.";
 
-fn explain(object: &Object, pod: &Pod, wait: Wait, now: Timestamp, plan: &mut Plan) {
+fn explain(object: &Object, pod: &Pod, wait: Wait, now: Timestamp, plan: &mut ReconcileResult) {
     explain_with(Batch::default(), object, pod, wait, now, plan);
 }
 
@@ -312,7 +320,7 @@ fn explain_with(
     pod: &Pod,
     wait: Wait,
     now: Timestamp,
-    plan: &mut Plan,
+    plan: &mut ReconcileResult,
 ) {
     let Wait { reason, message, node } = wait;
     let before = pods::condition(pod, "PodScheduled");

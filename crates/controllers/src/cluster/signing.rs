@@ -19,7 +19,7 @@ use kinds::Holder;
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The signer for clients of the API.
 const CLIENT: &str = "kubernetes.io/kube-apiserver-client";
@@ -45,7 +45,7 @@ const SERVER_USAGES: [&str; 3] = ["digital signature", "key encipherment", "serv
 
 /// Deletes old requests.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "certificatesigningrequest-cleaner-controller", affected, all, plan };
+    Controller { name: "certificatesigningrequest-cleaner-controller", affected, all, reconcile };
 
 /// The content of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -218,9 +218,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key).filter(|object| !object.is_terminating()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let over = match object.view::<CertificateSigningRequest>() {
         Some(request) => over_at(object, request),
@@ -230,7 +230,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if over <= inputs.now {
         batch.delete(object);
     }
-    batch.into_plan((over > inputs.now).then_some(over))
+    batch.into_result((over > inputs.now).then_some(over))
 }
 
 fn created_at(object: &Object) -> Timestamp {

@@ -8,11 +8,11 @@ use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::O
 use model::Key;
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, Timing, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, Timing, batch::Batch};
 
 /// Maintains the ConfigMap with the time, and reverts changes to it.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "times-controller", affected, all, plan };
+    Controller { name: "times-controller", affected, all, reconcile };
 
 fn key() -> Key {
     Key::of::<ConfigMap>("kube-system", TIMES.0)
@@ -26,7 +26,7 @@ fn affected(change: &Change, _view: &View) -> BTreeSet<Key> {
     if change.key == key() { all(_view) } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let seconds = inputs.timing.lost_node_seconds;
     let wanted = (seconds != Timing::default().lost_node_seconds)
@@ -49,5 +49,5 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
             (None, None) => {}
         }
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }

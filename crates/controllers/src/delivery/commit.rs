@@ -24,7 +24,7 @@ use super::{
     rollout_status::{self, Unready, with_more},
     unpushed,
 };
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Seconds for which a workload may be unavailable before the running commit counts as degraded. A
 /// replaced pod is ready by then, so Git does not get a note for every restart.
@@ -42,7 +42,7 @@ const UNIT_COMMITS_MAX: usize = 10;
 
 /// Updates the state of commits.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "commit-controller", affected, all, plan };
+    Controller { name: "commit-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Commit>(), None).map(|o| o.key().clone()).collect()
@@ -72,30 +72,38 @@ fn keys_of(view: &View, source: &str) -> BTreeSet<Key> {
     view.commits_of(source).map(|(_, object, _)| object.key().clone()).collect()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some((object, commit)) = view.object(key).and_then(|o| Some((o, o.view::<Commit>()?)))
     else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
-    let Some(name) = CommitName::parse(&key.name) else { return Plan::default() };
+    let Some(name) = CommitName::parse(&key.name) else { return ReconcileResult::default() };
     if !name.is_main() && view.get::<GitSource>("", &name.source).is_none() {
         return let_go(view, object, &name);
     }
-    let Some(head) = view.head_of(&name.source) else { return Plan::default() };
+    let Some(head) = view.head_of(&name.source) else { return ReconcileResult::default() };
     if head.commit == name.id {
         return plan_source(view, &name, head, inputs);
     }
     let mut status = commit.status.clone();
     if rollout::is_open(&status) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     supersede(&mut status, &head.commit);
-    Plan { commands: write(view, &name, status, inputs.now), ..Plan::default() }
+    ReconcileResult {
+        commands: write(view, &name, status, inputs.now),
+        ..ReconcileResult::default()
+    }
 }
 
 /// Judges the running commit of a source and all its rollouts in progress, which share the cost of
 /// checking the workloads.
-fn plan_source(view: &View, running: &CommitName, head: &Head, inputs: &Inputs<'_>) -> Plan {
+fn plan_source(
+    view: &View,
+    running: &CommitName,
+    head: &Head,
+    inputs: &Inputs<'_>,
+) -> ReconcileResult {
     let source = running.source.as_str();
     let pending = unpushed::of(view, source);
     let mut judged: BTreeMap<CommitId, CommitStatus> = BTreeMap::new();
@@ -145,7 +153,7 @@ fn plan_source(view: &View, running: &CommitName, head: &Head, inputs: &Inputs<'
         unpushed::unused_packs(view, source).for_each(|pack| batch.delete(pack));
     }
     commands.extend(batch.into_commands());
-    Plan { commands, wake_at: wake_at.into_iter().min(), ..Plan::default() }
+    ReconcileResult { commands, wake_at: wake_at.into_iter().min(), ..ReconcileResult::default() }
 }
 
 /// The commands that store the new status of a commit.
@@ -256,15 +264,15 @@ fn follow_revert(
 }
 
 /// Deletes a commit of a source that is no longer followed, and its revert.
-fn let_go(view: &View, object: &Object, name: &CommitName) -> Plan {
+fn let_go(view: &View, object: &Object, name: &CommitName) -> ReconcileResult {
     let due = view.due_reverts().filter(|(_, bad)| *bad == name);
     let mut commands: Vec<Command> = due.map(|(id, _)| Command::Done(id)).collect();
     let mut batch = Batch::default();
     batch.delete(object);
     unpushed::unused_packs(view, &name.source).for_each(|pack| batch.delete(pack));
-    let mut plan = batch.into_plan(None);
+    let mut plan = batch.into_result(None);
     commands.append(&mut plan.commands);
-    Plan { commands, ..plan }
+    ReconcileResult { commands, ..plan }
 }
 
 /// Deletes the oldest commits of a source above the limit; their notes in Git stay. The oldest

@@ -23,17 +23,15 @@ use scheduler::Cluster;
 use state::{DesiredObject, Ending, View};
 
 use crate::{
-    batch::{self, controlled_by},
+    batch,
+    batch::controlled_by,
     delivery::{
         candidate::is_done, commit_policy, forecast_storage::TrialStorage, health::newest_pods,
     },
     pods,
     storage::ephemeral,
     workloads::{
-        daemon_set,
-        deployment::{self, same_template},
-        offspring, revisions,
-        rollout::share,
+        daemon_set, deployment, deployment::same_template, pod_creation, revisions, rollout::share,
         stateful_set::identity,
     },
 };
@@ -184,7 +182,7 @@ impl Trial<'_> {
                 self.create_claim(claim)?;
             }
         }
-        let pod = offspring::admitted(self.future, &pod, &mut self.ledger)?;
+        let pod = pod_creation::admitted(self.future, &pod, &mut self.ledger)?;
         for claim in ephemeral::missing_claims(self.storage.view(), &pod) {
             self.storage.put(&batch::object(&claim));
         }
@@ -197,7 +195,7 @@ impl Trial<'_> {
         claim.metadata.owner_references = None;
         let key = batch::object(&claim).key().clone();
         if self.storage.view().object(&key).is_none() {
-            self.storage.put(&offspring::admitted(self.future, &claim, &mut self.ledger)?);
+            self.storage.put(&pod_creation::admitted(self.future, &claim, &mut self.ledger)?);
             if self.storage.starts_empty(&key) {
                 self.forecast.empty_claims.insert(key);
             }

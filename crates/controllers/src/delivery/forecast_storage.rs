@@ -141,7 +141,7 @@ impl TrialStorage {
             witnesses: &crate::cluster::roster::Witnesses::default(),
             free_bytes: u64::MAX,
         };
-        let plan = (controller.plan)(self.view(), key, &inputs);
+        let plan = (controller.reconcile)(self.view(), key, &inputs);
         self.apply(plan.commands);
     }
 

@@ -9,11 +9,11 @@ use kinds::Commit;
 use model::Key;
 use state::{Change, Ending, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Deletes hooks that have ended.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "hook-controller", affected, all, plan };
+    Controller { name: "hook-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.hooks().cloned().collect()
@@ -26,11 +26,11 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if view.is_hook(&change.key) { crate::still(&change.key, view) } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key).filter(|object| !object.is_terminating()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
-    let Some(hook) = kinds::order(object).hook else { return Plan::default() };
+    let Some(hook) = kinds::order(object).hook else { return ReconcileResult::default() };
     let goes = match Ending::of(object) {
         Some(Ending::Succeeded) => hook.delete_succeeded,
         // Until the cluster runs another commit, the pods of the hook show why this commit failed,
@@ -46,5 +46,5 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
     if goes {
         batch.delete(object);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }

@@ -3,8 +3,8 @@
 //!
 //! In: a rendered commit or Git's facts of a source, and a View. Out: the commands that make a
 //! commit the head, the state of each [`Commit`], and the notes and notices to send. Called by the
-//! loops of `server`; the [`Agenda`](super::Agenda) calls the controllers. Never here: reading Git,
-//! running pods.
+//! loops of `server`; the [`WorkQueue`](super::Agenda) calls the controllers. Never here: reading
+//! Git, running pods.
 
 use kinds::Commit;
 use model::{CommitName, Key};

@@ -19,7 +19,9 @@ use smol_str::SmolStr;
 use state::{Change, Command, Expect, MAIN_SOURCE, NewEvent, Op, Part, View};
 
 use super::{freeze, source_order, units};
-use crate::{Controller, Inputs, Plan, batch::Batch, condition, delivery::candidate::Candidate};
+use crate::{
+    Controller, Inputs, ReconcileResult, batch::Batch, condition, delivery::candidate::Candidate,
+};
 
 /// The condition on which clients wait.
 const READY: &str = "Ready";
@@ -29,7 +31,7 @@ const PROBLEMS_MAX: usize = 20;
 
 /// Updates the status of sources other than the main source.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "source-controller", affected, all, plan };
+    Controller { name: "source-controller", affected, all, reconcile };
 
 /// The sources other than the main source, by name.
 pub fn guests(view: &View) -> impl Iterator<Item = (&str, &GitSource)> {
@@ -279,10 +281,10 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         .collect()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some((object, source)) = view.object(key).and_then(|o| Some((o, o.view::<GitSource>()?)))
     else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let mut changed = source.clone();
     say(view, &mut changed, inputs.now);
@@ -290,7 +292,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if changed.status != source.status {
         batch.status(object, &changed.status);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// Writes the state of a source's newest commit into its status.

@@ -20,7 +20,7 @@ use super::{
     freeze, source_order, source_policy,
 };
 use crate::{
-    Controller, Inputs, Plan,
+    Controller, Inputs, ReconcileResult,
     batch::{Batch, controlled_by},
     delivery::candidate::Candidate,
 };
@@ -39,7 +39,7 @@ const DELETES_MAX: usize = 1_000;
 
 /// Updates the specs of units to those that their source sets.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "unit-controller", affected, all, plan: follow };
+    Controller { name: "unit-controller", affected, all, reconcile: follow };
 
 /// The content of one folder of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -532,10 +532,10 @@ fn is_unit(view: &View, key: &Key) -> bool {
 /// Gives a unit the spec that its source sets. When the source no longer has units, the unit is
 /// deleted, and its objects stay for the source. Problems of the folder are found at the next
 /// fetch.
-fn follow(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn follow(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let found = view.object(key).and_then(|o| Some((o, o.view::<GitSource>()?)));
-    let Some((object, unit)) = found else { return Plan::default() };
-    let Some(source) = unit.parent() else { return Plan::default() };
+    let Some((object, unit)) = found else { return ReconcileResult::default() };
+    let Some(source) = unit.parent() else { return ReconcileResult::default() };
     let parent = view.get::<GitSource>("", source);
     let by_unit = parent.filter(|parent| parent.spec.is_by_unit());
     let mut batch = Batch::default();
@@ -557,7 +557,7 @@ fn follow(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
         // The unit is deleted with its source.
         (None, false) => {}
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// Writes the state of a source's units into its status.

@@ -20,7 +20,7 @@ use model::{Key, Labels, Object};
 use serde::{Serialize, de::DeserializeOwned};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch, workloads::owners};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, workloads::owners};
 
 const NAMESPACE: &str = "default";
 const NAME: &str = "kubernetes";
@@ -29,7 +29,7 @@ const PORT_NAME: &str = "https";
 
 /// Maintains the Service and its endpoints.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "kubernetes-service-controller", affected, all, plan };
+    Controller { name: "kubernetes-service-controller", affected, all, reconcile };
 
 fn key() -> Key {
     Key::of::<Service>(NAMESPACE, NAME)
@@ -48,12 +48,12 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 }
 
 /// A cluster without servers (in a simulation) has no API to reach, and so no Service.
-fn plan(view: &View, _key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, _key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
-    let Some(config) = view.config() else { return Plan::default() };
+    let Some(config) = view.config() else { return ReconcileResult::default() };
     let namespace = view.object(&Key::of::<Namespace>("", NAMESPACE));
     if inputs.servers.is_empty() || namespace.is_none() || owners::is_closing(view, NAMESPACE) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     if view.object(&key()).is_none() {
         let is_ipv6 = inputs.servers.iter().all(SocketAddr::is_ipv6);
@@ -64,7 +64,7 @@ fn plan(view: &View, _key: &Key, inputs: &Inputs<'_>) -> Plan {
     }
     keep(view, endpoints(inputs.servers), same_endpoints, &mut batch);
     keep(view, slice(inputs.servers), same_slice, &mut batch);
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// Creates the object, or corrects an object that differs.

@@ -14,7 +14,7 @@ use model::{Cidr, Key, Object};
 use serde_json::{Value, json};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The name of the EndpointSlice; those of other controllers end in a hash.
 const SLICE: &str = "kube-dns-nodes";
@@ -27,7 +27,7 @@ const ADDRESS_OFFSET: u32 = 10;
 
 /// Maintains the Service and its endpoints.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "dns-service-controller", affected, all, plan };
+    Controller { name: "dns-service-controller", affected, all, reconcile };
 
 fn key() -> Key {
     Key::of::<Service>(DNS_SERVICE.0, DNS_SERVICE.1)
@@ -51,9 +51,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 }
 
 /// A cluster without servers (in a simulation) has no Services of its own.
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     if inputs.servers.is_empty() || view.head().is_none() {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let mut batch = Batch::default();
     let (service, slice) = (view.object(key), view.object(&slice_key()));
@@ -63,10 +63,10 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if endpoints.is_empty() {
         let unused = service.filter(|_| is_ours).into_iter().chain(slice);
         unused.filter(|object| !object.is_terminating()).for_each(|object| batch.delete(object));
-        return batch.into_plan(None);
+        return batch.into_result(None);
     }
     // Pods may be configured with addresses that endpoints must not have, such as link-local ones.
-    let Some(wanted) = admitted(new_slice(endpoints)) else { return Plan::default() };
+    let Some(wanted) = admitted(new_slice(endpoints)) else { return ReconcileResult::default() };
     if let Some(new) = service.is_none().then(|| admitted(new_service(view))).flatten() {
         batch.put_new(new);
     }
@@ -79,7 +79,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         Some(live) if live.is_terminating() || content(live) == content(&wanted) => {}
         Some(live) => batch.replace(live, &wanted.value()),
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// The object with its default values.

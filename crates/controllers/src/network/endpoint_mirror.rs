@@ -12,7 +12,7 @@ use model::{GroupKind, Key, Labels, Object};
 use state::{Change, View};
 
 use super::slices::{Annotations, MANAGER_LABEL, Port, SERVICE_LABEL, Slices};
-use crate::{Controller, Inputs, Plan, workloads::owners};
+use crate::{Controller, Inputs, ReconcileResult, workloads::owners};
 
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// The label that excludes Endpoints from the copies.
@@ -30,7 +30,7 @@ const ADDRESSES_MAX: usize = 1000;
 
 /// Its objects are the Endpoints.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "endpointslice-mirroring-controller", affected, all, plan };
+    Controller { name: "endpointslice-mirroring-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Endpoints>(), None).map(|o| o.key().clone()).collect()
@@ -51,13 +51,13 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     keys.filter(|key| view.object(key).is_some()).collect()
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key).filter(|o| !o.is_terminating()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
-    let Some(endpoints) = object.view::<Endpoints>() else { return Plan::default() };
+    let Some(endpoints) = object.view::<Endpoints>() else { return ReconcileResult::default() };
     if owners::is_closing(view, &key.namespace) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let mut slices =
         Slices::new(view, object, MANAGER, labels(object), address).annotated(annotations(object));
@@ -66,7 +66,7 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             slices.reconcile(family, &ports, wanted);
         }
     }
-    slices.finish().into_plan(None)
+    slices.finish().into_result(None)
 }
 
 /// Whether the Endpoints are copied: their Service has no selector, and no label or annotation

@@ -16,14 +16,14 @@ use scheduler::ZONE_LABEL;
 use state::{Change, View};
 
 use super::slices::{self, Port, SERVICE_LABEL, Slices};
-use crate::{Controller, Inputs, Plan, pods, workloads::owners};
+use crate::{Controller, Inputs, ReconcileResult, pods, workloads::owners};
 
 const NAME: &str = "endpointslice-controller";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
 pub(super) const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
 /// Maintains the EndpointSlices of every Service with a selector.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Service>(), None).map(|o| o.key().clone()).collect()
@@ -105,16 +105,16 @@ pub(super) fn families(spec: &ServiceSpec) -> Vec<&str> {
 /// The endpoints of each set of ports, by the pod's name.
 pub(super) type EndpointGroups = BTreeMap<Vec<Port>, BTreeMap<String, Endpoint>>;
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key).filter(|o| !o.is_terminating()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let spec = object.view::<Service>().and_then(|s| s.spec.as_ref());
     let Some((spec, selector)) = spec.and_then(|s| Some((s, selector(s)?))) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     if owners::is_closing(view, &key.namespace) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let mut slices = Slices::new(view, object, MANAGER, labels(object, spec), pod_name);
     for family in families(spec) {
@@ -128,7 +128,7 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             slices.reconcile(family, &ports, endpoints);
         }
     }
-    slices.finish().into_plan(None)
+    slices.finish().into_result(None)
 }
 
 /// The endpoints of a Service's pods in one address family, also of pods that are not ready.

@@ -19,7 +19,7 @@ use super::{
     endpoint_slice::{EndpointGroups, HEADLESS_LABEL, families, selector, services_of_pod, wanted},
     slices::Port,
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, workloads::owners};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, workloads::owners};
 
 /// Most addresses of one Endpoints object, as in Kubernetes: each change writes the whole object.
 const ADDRESSES_MAX: usize = 1000;
@@ -29,7 +29,7 @@ const MANAGER: (&str, &str) = ("endpoints.kubernetes.io/managed-by", "endpoint-c
 
 /// Maintains the Endpoints of every Service with a selector.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "endpoint-controller", affected, all, plan };
+    Controller { name: "endpoint-controller", affected, all, reconcile };
 
 /// All Services, and the deleted Services whose Endpoints remain.
 fn all(view: &View) -> BTreeSet<Key> {
@@ -53,10 +53,10 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     services_of_pod(change, view)
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     if owners::is_closing(view, &key.namespace) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let live = view.object(&Key::of::<Endpoints>(&key.namespace, &key.name));
     let live = live.filter(|o| !o.is_terminating());
@@ -67,9 +67,9 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             }
         }
         Some(service) if service.is_terminating() => {}
-        Some(service) => reconcile(view, service, live, &mut batch),
+        Some(service) => update(view, service, live, &mut batch),
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn is_ours(object: &Object) -> bool {
@@ -77,7 +77,7 @@ fn is_ours(object: &Object) -> bool {
     labels.and_then(|l| l.get(MANAGER.0)).is_some_and(|m| m == MANAGER.1)
 }
 
-fn reconcile(view: &View, object: &Object, live: Option<&Object>, batch: &mut Batch) {
+fn update(view: &View, object: &Object, live: Option<&Object>, batch: &mut Batch) {
     let Some(spec) = object.view::<Service>().and_then(|s| s.spec.as_ref()) else { return };
     let Some(selector) = selector(spec) else { return };
     // The older form has one address of each pod, that of the Service's first family.

@@ -23,7 +23,7 @@ use model::{Cidr, Key, Object, Timestamp};
 use state::{Change, View};
 
 use super::{gateway_address, reserved};
-use crate::{Controller, Inputs, Plan, batch::Batch, condition};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition};
 
 const NAME: &str = "external-ip-controller";
 /// The condition with the addresses that take effect, and the reasons for the others.
@@ -34,7 +34,7 @@ const PAIRS_MAX: usize = 10_000;
 const REASONS_MAX: usize = 5;
 
 /// Maintains the condition of every Service with `externalIPs`.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 /// A port with its protocol.
 type Port<'a> = (i32, &'a str);
@@ -288,7 +288,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 
 /// Updates the conditions that differ from the decision. Those that do not fit in one step follow
 /// in the next, which the written conditions cause.
-fn plan(view: &View, _: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, _: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut verdicts = verdicts(view);
     let mut batch = Batch::default();
     for (object, service) in view.list::<Service>(None) {
@@ -297,7 +297,7 @@ fn plan(view: &View, _: &Key, inputs: &Inputs<'_>) -> Plan {
         }
         record(&mut batch, object, service, verdicts.remove(object.key()), inputs.now);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn record(

@@ -21,7 +21,7 @@ use super::{
     ingress::address,
     load_balancer, reserved,
 };
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The name of the class.
 const CLASS: &str = "mainstay";
@@ -33,7 +33,7 @@ const NAME: &str = "gateway-controller";
 const STATUS_MAX: usize = 100;
 
 /// Maintains the class, and the status of the Gateways of this class and of their routes.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(_view: &View) -> BTreeSet<Key> {
     [Key::of::<GatewayClass>("", CLASS)].into()
@@ -103,7 +103,7 @@ pub(crate) fn surroundings(view: &View) -> Objects {
     all.cloned().collect()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     if view.object(key).is_none() {
         let class = json!({
@@ -126,7 +126,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         }
         batch.status(object, &status);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// The status of each Gateway of the cluster's own class and of each route.

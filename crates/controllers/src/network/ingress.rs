@@ -14,7 +14,7 @@ use kinds::{INGRESS_CONDITION, TlsFault, is_own_ingress, tls_hosts, tls_secret, 
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch, still};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, still};
 
 /// Most addresses in the status of an Ingress: the whole status is written at each change, and a
 /// client tries only a few addresses.
@@ -26,7 +26,7 @@ const FAULTS_MAX: usize = 4;
 const NAME: &str = "ingress-controller";
 
 /// Maintains the status of every Ingress that the nodes' own proxies serve.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Ingress>(), None).map(|o| o.key().clone()).collect()
@@ -48,15 +48,15 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if is_moved || key.is::<IngressClass>() { all(view) } else { BTreeSet::new() }
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let found = view.object(key).filter(|object| !object.is_terminating());
     let Some((object, ingress)) = found.and_then(|o| Some((o, o.view::<Ingress>()?))) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let classes: Vec<&IngressClass> = view.list(None).map(|(_, class)| class).collect();
     if !is_own_ingress(ingress, classes.iter().copied()) {
         // Another controller serves this Ingress and writes its status.
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let addresses: BTreeSet<String> =
         view.list::<Node>(None).filter_map(|(_, node)| address(node)).collect();
@@ -80,7 +80,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         batch.status(object, &status);
     }
     let expiries = secrets(ingress).into_iter().filter_map(|key| expiry(view, &key).ok()?);
-    batch.into_plan(expiries.filter(|at| *at > inputs.now).min())
+    batch.into_result(expiries.filter(|at| *at > inputs.now).min())
 }
 
 fn secrets(ingress: &Ingress) -> BTreeSet<Key> {

@@ -10,13 +10,13 @@ use kinds::{DEFAULT_CLASS_ANNOTATION, INGRESS_CONTROLLER};
 use model::Key;
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const NAME: &str = "mainstay";
 
 /// Creates the IngressClass.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "ingress-class-controller", affected, all, plan };
+    Controller { name: "ingress-class-controller", affected, all, reconcile };
 
 fn all(_view: &View) -> BTreeSet<Key> {
     [Key::of::<IngressClass>("", NAME)].into()
@@ -27,7 +27,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 }
 
 /// An existing class is not changed: a user may have made another class the default.
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     if view.object(key).is_none() {
         let is_default = (DEFAULT_CLASS_ANNOTATION.to_owned(), "true".to_owned());
@@ -43,5 +43,5 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             }),
         });
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }

@@ -28,7 +28,7 @@ use super::{
     reserved::{self, SSH},
     slices::SERVICE_LABEL,
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, condition};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition};
 
 const NAME: &str = "service-controller";
 /// The condition with the reason why a Service has no address.
@@ -39,7 +39,7 @@ const REQUESTED: &str = "LoadBalancerIPAssigned";
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// Assigns the addresses of every Service of type LoadBalancer.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     let concerned = |(_, service): &(&Object, &Service)| concerns(service);
@@ -344,11 +344,11 @@ fn nodes_with_pods(view: &View, key: &Key) -> BTreeSet<String> {
     ready.filter_map(|endpoint| endpoint.node_name.clone()).collect()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key).filter(|object| !object.is_terminating()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
-    let Some(service) = object.view::<Service>() else { return Plan::default() };
+    let Some(service) = object.view::<Service>() else { return ReconcileResult::default() };
     let mut batch = Batch::default();
     let mut status = service.status.clone().unwrap_or_default();
     let conditions = status.conditions.take().unwrap_or_default();
@@ -392,13 +392,13 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         status.load_balancer.get_or_insert_default().ingress = None;
     } else {
         // Another program assigns the addresses.
-        return Plan::default();
+        return ReconcileResult::default();
     }
     status.conditions = Some(conditions).filter(|all| !all.is_empty());
     if service.status.as_ref() != Some(&status) {
         batch.status(object, &status);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn ingress(address: &IpAddr) -> LoadBalancerIngress {

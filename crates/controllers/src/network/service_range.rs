@@ -9,13 +9,13 @@ use k8s_openapi::{
 use model::Key;
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const NAME: &str = "kubernetes";
 
 /// Creates the ServiceCIDR, and sets its Ready condition.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "default-service-cidr-controller", affected, all, plan };
+    Controller { name: "default-service-cidr-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.config().map(|_| Key::of::<ServiceCIDR>("", NAME)).into_iter().collect()
@@ -29,10 +29,10 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 }
 
 /// A cluster without servers (in a simulation) has no clients that read the range.
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     let Some(config) = view.config().filter(|_| !inputs.servers.is_empty()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
     let live = view.object(key).and_then(|object| Some((object, object.view::<ServiceCIDR>()?)));
     match live {
@@ -49,7 +49,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
         }
         Some(_) => {}
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn is_ready(range: &ServiceCIDR) -> bool {

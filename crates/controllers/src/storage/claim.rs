@@ -30,7 +30,7 @@ use scheduler::{
 use state::{Change, NewEvent, View};
 
 use super::{add_finalizer, annotate, drop_finalizer, volume};
-use crate::{Controller, Inputs, Plan, batch::Batch, pods};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
 
 const NAME: &str = "persistentvolume-controller";
 /// The finalizer that keeps a claim while a pod uses it.
@@ -40,7 +40,7 @@ const YES: &str = "yes";
 const SIZE_HELD: &str = "SizeHeld";
 
 /// Gives claims their volumes.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     let kind = GroupKind::of::<PersistentVolumeClaim>();
@@ -136,16 +136,18 @@ fn phase(claim: &PersistentVolumeClaim) -> &str {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("Pending")
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(claim) = object.view::<PersistentVolumeClaim>() else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(claim) = object.view::<PersistentVolumeClaim>() else {
+        return ReconcileResult::default();
+    };
     let mut batch = Batch::default();
     let mut next = claim.clone();
     if object.is_terminating() {
         if !is_used(view, key) && drop_finalizer(&mut next.metadata, PROTECTION) {
             batch.update(object, &next);
         }
-        return batch.into_plan(None);
+        return batch.into_result(None);
     }
     let mut changed = add_finalizer(&mut next.metadata, PROTECTION);
     let spec = next.spec.get_or_insert_default();
@@ -185,7 +187,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if claim.status.as_ref() != Some(&status) {
         batch.status(object, &status);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// Whether a pod with a node uses a claim; ended pods do not count.

@@ -7,14 +7,14 @@ use model::{Key, LOCAL_DRIVER};
 use scheduler::volumes::DEFAULT_CLASS;
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The name of the StorageClass.
 const LOCAL: &str = "local";
 
 /// Creates the StorageClass.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "storage-class-controller", affected, all, plan };
+    Controller { name: "storage-class-controller", affected, all, reconcile };
 
 fn all(_view: &View) -> BTreeSet<Key> {
     [Key::of::<StorageClass>("", LOCAL)].into()
@@ -26,7 +26,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 }
 
 /// An existing class is not changed: a user may have made another class the default.
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
     if view.object(key).is_none() {
         let default = (DEFAULT_CLASS.to_owned(), "true".to_owned());
@@ -43,5 +43,5 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
             ..StorageClass::default()
         });
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }

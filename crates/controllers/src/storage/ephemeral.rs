@@ -11,14 +11,14 @@ use scheduler::volumes::claims;
 use state::{Change, View};
 
 use crate::{
-    Controller, Inputs, Plan,
+    Controller, Inputs, ReconcileResult,
     batch::{Batch, controlled_by},
     pods,
 };
 
 /// Creates the claims of pods whose volumes have a claim template.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "ephemeral-volume-controller", affected, all, plan };
+    Controller { name: "ephemeral-volume-controller", affected, all, reconcile };
 
 fn has_templates(object: &Object) -> bool {
     let spec = object.view::<Pod>().and_then(|pod| pod.spec.as_ref());
@@ -43,13 +43,13 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     pod.into_iter().flat_map(|key| crate::still(&key, view)).collect()
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
     let mut batch = Batch::default();
-    let Some(object) = view.object(key) else { return Plan::default() };
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
     if object.view::<Pod>().is_some_and(|pod| pods::is_active(object, pod)) {
         missing_claims(view, object).iter().for_each(|claim| batch.create(claim));
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// The claims that a pod's templates describe and that do not exist yet.

@@ -13,7 +13,7 @@ use scheduler::{
 use state::{Change, View};
 
 use super::{add_finalizer, annotate, drop_finalizer};
-use crate::{Controller, Inputs, Plan, batch::Batch};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const NAME: &str = "persistentvolume-controller";
 /// The finalizer of a volume that a claim uses.
@@ -23,7 +23,7 @@ pub(super) const FOLDER: &str = "local.mainstay.io/folder";
 
 /// Maintains the status of every volume. Deletes a folder volume without a claim when its reclaim
 /// policy is `Delete`.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     let kind = GroupKind::of::<PersistentVolume>();
@@ -56,9 +56,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     BTreeSet::new()
 }
 
-fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(volume) = object.view::<PersistentVolume>() else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(volume) = object.view::<PersistentVolume>() else { return ReconcileResult::default() };
     let mut batch = Batch::default();
     let status = status(view, object, volume);
     let phase = status.phase.as_deref().unwrap_or_default();
@@ -92,7 +92,7 @@ fn plan(view: &View, key: &Key, _inputs: &Inputs<'_>) -> Plan {
     if is_over && !object.is_terminating() {
         batch.delete(object);
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 fn status(view: &View, object: &Object, volume: &PersistentVolume) -> PersistentVolumeStatus {

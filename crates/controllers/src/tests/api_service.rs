@@ -34,7 +34,7 @@ fn check(world: &World, expect: Expect) {
 
 fn servers(world: &mut World, addresses: &[&str]) {
     world.servers = addresses.iter().map(|a| a.parse().unwrap()).collect();
-    world.agenda = crate::Agenda::default();
+    world.work_queue = crate::WorkQueue::default();
     world.settle();
 }
 

@@ -12,7 +12,7 @@ use super::world::World;
 fn world() -> World {
     let mut world = World::new();
     world.servers = vec!["192.0.2.1:6443".parse().unwrap()];
-    world.agenda = crate::Agenda::default();
+    world.work_queue = crate::WorkQueue::default();
     for name in ["n1", "n2"] {
         world.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name } }));
     }

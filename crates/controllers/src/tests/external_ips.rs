@@ -148,7 +148,7 @@ fn many_services_are_decided_in_one_step() {
     let controller = crate::network::external_ips::CONTROLLER;
     let keys = Vec::from_iter((controller.all)(world.view()));
     assert_eq!(keys.len(), 1);
-    let commands = (controller.plan)(world.view(), &keys[0], &world.inputs()).commands;
+    let commands = (controller.reconcile)(world.view(), &keys[0], &world.inputs()).commands;
     world.done(commands);
     assert_eq!(conditions(&world).matches(" True: ").count(), 200);
 }

@@ -180,7 +180,7 @@ fn failures_are_tried_again_ever_later_until_there_are_too_many() {
     world.live(9);
     world.settle();
     assert_eq!(active(&world).len(), 0);
-    assert_eq!(world.agenda.wake_at(), Some(world.now.plus_seconds(1)));
+    assert_eq!(world.work_queue.wake_at(), Some(world.now.plus_seconds(1)));
     world.live(1);
     world.settle();
     end_all(&mut world, 1);
@@ -234,7 +234,7 @@ fn the_deadline_counts_more_than_the_limit() {
     let mut world = world();
     world.put(job(json!({ "activeDeadlineSeconds": 5 })));
     world.settle();
-    assert_eq!(world.agenda.wake_at(), Some(world.now.plus_seconds(5)));
+    assert_eq!(world.work_queue.wake_at(), Some(world.now.plus_seconds(5)));
     world.live(5);
     world.settle();
     let_pods_go(&mut world);
@@ -299,7 +299,7 @@ fn a_suspended_job_has_no_pods() {
         active 1, leaving 0, succeeded 0, failed 0
         Suspended=False JobResumed: Job resumed"#]],
     );
-    assert_eq!(world.agenda.wake_at(), Some(world.now.plus_seconds(40)));
+    assert_eq!(world.work_queue.wake_at(), Some(world.now.plus_seconds(40)));
 }
 
 #[test]

@@ -3,7 +3,7 @@ use k8s_openapi::api::core::v1::{Event, Node, Service};
 use serde_json::{Value, json};
 
 use super::world::World;
-use crate::{Agenda, Pool};
+use crate::{Pool, WorkQueue};
 
 /// Checks the addresses of each Service, or the reason why it has none.
 fn check(world: &World, expect: Expect) {
@@ -122,7 +122,7 @@ fn nodes_answer_and_each_port_has_one_service() {
 fn a_pool_gives_each_service_an_address() {
     let mut world = world();
     world.pool = Pool::parse(&["192.0.2.10-192.0.2.12".to_owned()]).unwrap();
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
     world.put(service("b", 80, json!({ "loadBalancerIP": "192.0.2.11" })));
     world.put(service("wrong", 80, json!({ "loadBalancerIP": "192.0.2.99" })));
     world.settle();
@@ -213,7 +213,7 @@ fn a_plan_tells_who_would_get_no_address() {
     assert!(!clashes(&world, &gone).contains("default/a"));
     assert_eq!(crate::clashes(world.view(), &wanted[3..], &[]), []);
     world.pool = Pool::parse(&["192.0.2.10/31".to_owned()]).unwrap();
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
     world.settle();
     assert_eq!(clashes(&world, &[]), "");
 }
@@ -222,7 +222,7 @@ fn a_plan_tells_who_would_get_no_address() {
 fn an_older_service_cannot_ask_for_the_address_of_another() {
     let mut world = world();
     world.pool = Pool::parse(&["192.0.2.10-192.0.2.12".to_owned()]).unwrap();
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
     world.put(service("old", 80, json!({ "loadBalancerIP": "192.0.2.10" })));
     world.settle();
     world.wait(1);
@@ -243,7 +243,7 @@ fn an_older_service_cannot_ask_for_the_address_of_another() {
 fn an_annotation_chooses_an_address_of_the_pool() {
     let mut world = world();
     world.pool = Pool::parse(&["192.0.2.10-192.0.2.11".to_owned()]).unwrap();
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
     for (name, ips) in [("inside", "fd00::1,192.0.2.11"), ("outside", "198.51.100.1")] {
         let mut service = service(name, 80, json!({}));
         service["metadata"]["annotations"] = json!({ "metallb.io/loadBalancerIPs": ips });

@@ -2,7 +2,6 @@
 //! are simulated.
 
 mod acme;
-mod agenda;
 mod api_service;
 mod assign;
 mod autoscaler;
@@ -58,4 +57,5 @@ mod storage_quota;
 mod stuck;
 mod survivors;
 mod units;
+mod work_queue;
 mod world;

@@ -4,7 +4,7 @@ use model::{NodeName, Timestamp};
 use serde_json::json;
 
 use super::world::{World, deployment, pod};
-use crate::Agenda;
+use crate::WorkQueue;
 
 const UNREACHABLE: [&str; 2] =
     ["node.kubernetes.io/unreachable:NoSchedule", "node.kubernetes.io/unreachable:NoExecute"];
@@ -216,7 +216,7 @@ fn pods_stay_on_a_lost_node_as_long_as_the_configuration_says() {
     };
     let mut world = world(&["a", "b"]);
     world.timing.lost_node_seconds = 20;
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
     world.roll();
     let own = json!([{ "key": "node.kubernetes.io/unreachable", "operator": "Exists",
         "effect": "NoExecute", "tolerationSeconds": 40 }]);
@@ -231,7 +231,7 @@ fn pods_stay_on_a_lost_node_as_long_as_the_configuration_says() {
     assert_eq!(world.full_pass(), Vec::<String>::new());
     // With the usual time, nothing is left of the other.
     world.timing.lost_node_seconds = 300;
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
     world.roll();
     assert_eq!(world.view().object(&model::Key::of::<ConfigMap>("kube-system", TIMES.0)), None);
     world.put(web(2));

@@ -12,10 +12,10 @@ use super::{
     world::{World, deployment, pod},
 };
 use crate::{
-    Agenda,
+    WorkQueue,
     cluster::token::{self, Token},
     resume::remove_replaced,
-    survivors::{Homecoming, Next, SettledView},
+    survivors::{Next, NodeRejoin, SettledView},
 };
 
 fn web(replicas: i32, image: &str) -> Value {
@@ -37,7 +37,7 @@ fn report(world: &mut World, lost: &World) {
         world.done(commands);
         world.survivors.bring(&node, pods);
     }
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
 }
 
 fn job() -> Value {
@@ -128,7 +128,7 @@ fn agents_wait_until_the_repository_is_read() {
     report(&mut world, &saved);
     world.settle();
     let mut homes = ["a", "b"].map(|name| {
-        let mut home = Homecoming::of(&hello(name, "test"), "second");
+        let mut home = NodeRejoin::of(&hello(name, "test"), "second");
         assert!(home.is_asked(), "it comes from another cluster");
         home.bring(1);
         home

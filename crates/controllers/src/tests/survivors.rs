@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::world::{World, deployment, pod};
 use crate::{
-    Agenda,
+    WorkQueue,
     delivery::recall::PreviousCluster,
-    survivors::{Homecoming, Next, Patience, SettledView, Survivors},
+    survivors::{Next, NodeRejoin, Patience, SettledView, Survivors},
 };
 
 pub(super) fn nodes(mut world: World) -> World {
@@ -43,7 +43,7 @@ pub(super) fn running(old: &World, node: &str) -> Vec<Survivor> {
 
 fn bring(world: &mut World, node: &str, pods: Vec<Survivor>) {
     world.survivors.bring(&NodeName::new(node), pods);
-    world.agenda = Agenda::default();
+    world.work_queue = WorkQueue::default();
 }
 
 /// The pods that have a node, with their uids, in order of names.
@@ -118,7 +118,7 @@ fn check(now: Vec<Value>, change: impl Fn(&mut Survivor), kept: usize, why: &str
     bring(&mut world, "a", pods);
     world.commit('a', now, None);
     world.settle();
-    let home = Homecoming::of(&hello("a", "lost"), "test");
+    let home = NodeRejoin::of(&hello("a", "lost"), "test");
     let lost = home.lost(world.view(), &world.survivors);
     assert_eq!(world.survivors.count_of(&NodeName::new("a")), Some(lost.len() + kept));
     assert_eq!(world.survivors.waiting(world.view()), lost.len());
@@ -277,7 +277,7 @@ pub(super) fn hello(node: &str, cluster: &str) -> Hello {
 }
 
 /// Applies the proposed commands until there are no more; returns the next step after them.
-pub(super) fn next(world: &mut World, home: &mut Homecoming, rested: &SettledView) -> Next {
+pub(super) fn next(world: &mut World, home: &mut NodeRejoin, rested: &SettledView) -> Next {
     loop {
         let times = (world.now, 120);
         let survivors = world.survivors.clone();
@@ -297,12 +297,12 @@ fn an_agent_is_told_once_all_is_decided() {
     let nobody = SettledView::default();
     let later = |world: &World| Next::Wait(Some(Timestamp(world.now.0 + 120_000)));
 
-    let mut own = Homecoming::of(&hello("a", "test"), "test");
+    let mut own = NodeRejoin::of(&hello("a", "test"), "test");
     assert_eq!(next(&mut world, &mut own, &nobody), Next::Tell);
-    let mut fresh = Homecoming::of(&hello("a", ""), "test");
+    let mut fresh = NodeRejoin::of(&hello("a", ""), "test");
     assert_eq!(next(&mut world, &mut fresh, &nobody), Next::Tell);
 
-    let mut a = Homecoming::of(&hello("a", "lost"), "test");
+    let mut a = NodeRejoin::of(&hello("a", "lost"), "test");
     assert_eq!(next(&mut world, &mut a, &nobody), Next::Wait(None), "what has it got?");
     let pods = running(&old, "a");
     let count = pods.len();
@@ -318,14 +318,14 @@ fn an_agent_is_told_once_all_is_decided() {
     world.settle();
     let rested = SettledView::new(world.view(), &world.survivors);
     assert_eq!(next(&mut world, &mut a, &rested), later(&world), "b is not back");
-    let mut b = Homecoming::of(&hello("b", "lost"), "test");
+    let mut b = NodeRejoin::of(&hello("b", "lost"), "test");
     b.bring(0);
     let unseen = SettledView::new(world.view(), &Survivors::default());
     assert_eq!(next(&mut world, &mut b, &unseen), Next::Tell, "it has nothing to lose");
     assert_eq!(next(&mut world, &mut a, &rested), Next::Tell);
     assert_eq!(world.messages("NotKept"), Vec::<String>::new());
 
-    let mut late = Homecoming::of(&hello("a", "lost"), "test");
+    let mut late = NodeRejoin::of(&hello("a", "lost"), "test");
     late.bring(count);
     assert_eq!(next(&mut world, &mut late, &nobody), later(&world));
     world.wait(120);

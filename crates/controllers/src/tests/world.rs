@@ -19,7 +19,7 @@ use state::{
 };
 
 use crate::{
-    Agenda, CONTROLLERS, Inputs, Pool, Timing,
+    CONTROLLERS, Inputs, Pool, Timing, WorkQueue,
     delivery::rollout,
     resume,
     survivors::{Patience, Survivors},
@@ -42,7 +42,7 @@ pub(super) struct World {
     pub(super) state: State,
     /// The last view that was checked.
     sound: View,
-    pub(super) agenda: Agenda,
+    pub(super) work_queue: WorkQueue,
     pub(super) now: Timestamp,
     pub(super) last_heard: BTreeMap<NodeName, Timestamp>,
     pub(super) unheard: BTreeSet<NodeName>,
@@ -67,7 +67,7 @@ impl World {
         let mut world = Self {
             state: State::default(),
             sound: View::default(),
-            agenda: Agenda::default(),
+            work_queue: WorkQueue::default(),
             now: Timestamp(1_700_000_000_000),
             last_heard: BTreeMap::new(),
             unheard: BTreeSet::new(),
@@ -96,7 +96,7 @@ impl World {
         let mut world = self.clone();
         world.state = State::resumed(self.view(), "second", self.now);
         world.sound = world.view().clone();
-        world.agenda = Agenda::default();
+        world.work_queue = WorkQueue::default();
         world.entries += 1 << 32;
         let patience = Patience::new(world.now, world.timing.node_return_seconds);
         for command in resume::prepare(world.view(), patience) {
@@ -177,14 +177,14 @@ impl World {
             survivors: &self.survivors,
             pool: &self.pool,
         };
-        let planned = self.agenda.round(self.state.view(), &inputs);
+        let planned = self.work_queue.round(self.state.view(), &inputs);
         let mut acted = false;
         for plan in planned {
             for command in plan.commands.clone() {
                 acted = true;
                 if let [Outcome::Refused(_)] = self.apply(vec![command]).as_slice() {
                     let now = self.now;
-                    self.agenda.refused(&plan, now);
+                    self.work_queue.refused(&plan, now);
                 }
             }
         }
@@ -203,7 +203,7 @@ impl World {
         let mut commands = Vec::new();
         for controller in CONTROLLERS {
             for key in (controller.all)(self.view()) {
-                let plan = (controller.plan)(self.view(), &key, &self.inputs());
+                let plan = (controller.reconcile)(self.view(), &key, &self.inputs());
                 commands
                     .extend(plan.commands.iter().map(|c| format!("{}: {c:?}", controller.name)));
             }

@@ -24,7 +24,7 @@ use super::{
     rollout::{self, Limits, Part, Share},
 };
 use crate::{
-    Controller, Inputs, Plan,
+    Controller, Inputs, ReconcileResult,
     batch::{Batch, controlled_by},
     condition::WAITING,
     order, pods,
@@ -52,7 +52,7 @@ const NOT_COPIED: [&str; 6] = [
 const HASH: &str = "pod-template-hash";
 
 /// Runs the rollout of every Deployment.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<Deployment>(), None).map(|o| o.key().clone()).collect()
@@ -106,11 +106,11 @@ fn owners_of(set: &Object, view: &View) -> Vec<Key> {
     deployments.filter(|(_, d)| names(d)).map(|(object, _)| of_key(object)).collect()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(deployment) = object.view::<Deployment>() else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(deployment) = object.view::<Deployment>() else { return ReconcileResult::default() };
     if object.is_terminating() || owners::is_closing(view, &key.namespace) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let mut rollout = Rollout::new(view, object, deployment, inputs);
     let held = rollout.held().filter(|_| !rollout.goes_on(inputs.survivors));
@@ -552,7 +552,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Returns all changes of the step as one command.
-    fn finish(mut self, progress: Progress) -> Plan {
+    fn finish(mut self, progress: Progress) -> ReconcileResult {
         for set in self.sets.iter().filter(|s| s.changed) {
             match set.object {
                 Some(live) => self.batch.update(live, &set.typed),
@@ -567,7 +567,7 @@ impl<'a> Rollout<'a> {
         if live.and_then(|live| live.status.as_ref()) != Some(&self.status) {
             self.batch.status(self.object, &self.status);
         }
-        self.batch.into_plan(wake_at)
+        self.batch.into_result(wake_at)
     }
 }
 

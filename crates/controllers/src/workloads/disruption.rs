@@ -21,7 +21,7 @@ use scheduler::Budget;
 use state::{Change, View};
 
 use super::rollout;
-use crate::{Controller, Inputs, Plan, batch::Batch, condition, pods};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition, pods};
 
 /// Seconds for which a pod with a noted eviction counts as gone. After that its deletion counts as
 /// failed, as in Kubernetes.
@@ -29,7 +29,7 @@ const EVICTION_SECONDS_MAX: i64 = 120;
 
 /// Maintains the status of every PodDisruptionBudget.
 pub(crate) const CONTROLLER: Controller =
-    Controller { name: "disruption-controller", affected, all, plan };
+    Controller { name: "disruption-controller", affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<PodDisruptionBudget>(), None).map(|o| o.key().clone()).collect()
@@ -73,11 +73,13 @@ fn selector(budget: &PodDisruptionBudget) -> Option<Selector> {
     Selector::from_label_selector(budget.spec.as_ref()?.selector.as_ref()?).ok()
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some(object) = view.object(key).filter(|o| !o.is_terminating()) else {
-        return Plan::default();
+        return ReconcileResult::default();
     };
-    let Some(budget) = object.view::<PodDisruptionBudget>() else { return Plan::default() };
+    let Some(budget) = object.view::<PodDisruptionBudget>() else {
+        return ReconcileResult::default();
+    };
     let mut status = budget.status.clone().unwrap_or_default();
     let Tally { noted, counts } = tally(view, object, budget, inputs.now);
     let wake_at = noted.values().map(|at| at.plus_seconds(EVICTION_SECONDS_MAX)).min();
@@ -104,7 +106,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if budget.status.as_ref() != Some(&status) {
         batch.status(object, &status);
     }
-    batch.into_plan(wake_at)
+    batch.into_result(wake_at)
 }
 
 /// The evictions that every budget allows now, for callers that evict many pods at once.

@@ -27,10 +27,10 @@ use state::{Change, View};
 use super::{
     availability::Availability,
     conditions::{FAILURE, recast, tell_refusal},
-    offspring::{self, BURST_MAX, CreationResult, pod_of},
-    owners,
+    owners, pod_creation,
+    pod_creation::{BURST_MAX, CreationResult, pod_of},
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, order, pods};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, order, pods};
 
 /// Seconds until refused pods are tried again, even if nothing in their namespace changed.
 pub(super) const REFUSED_SECONDS: i64 = 60;
@@ -42,7 +42,7 @@ pub(crate) const CONTROLLER: Controller = controller_of::<ReplicaSet>();
 pub(crate) const REPLICATION_CONTROLLER: Controller = controller_of::<ReplicationController>();
 
 const fn controller_of<T: Replicas>() -> Controller {
-    Controller { name: T::NAME, affected: affected::<T>, all: all::<T>, plan: plan::<T> }
+    Controller { name: T::NAME, affected: affected::<T>, all: all::<T>, reconcile: plan::<T> }
 }
 
 /// A kind with a desired number of pods from one template.
@@ -148,9 +148,9 @@ pub(super) fn ruled_by(change: &Change) -> Option<&str> {
     }
 }
 
-fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(typed) = object.view::<T>() else { return Plan::default() };
+fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(typed) = object.view::<T>() else { return ReconcileResult::default() };
     let set = typed.as_set();
     let set = set.as_ref();
     let mut batch = Batch::with_free_bytes(inputs.free_bytes);
@@ -200,7 +200,7 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if set.status.as_ref() != Some(&status) {
         batch.status(object, &status);
     }
-    batch.into_plan(wake_at)
+    batch.into_result(wake_at)
 }
 
 /// Deletes the pods whose replacement is due after their nodes refused them. Returns the number of
@@ -229,7 +229,7 @@ fn create(
     let wanted = std::iter::repeat_n((), missing);
     let prefix = |(): &()| format!("{}-", owner.key().name);
     let pod = |(): &(), prefix: &str, name: &str| pod_of(&template, owner, prefix, name);
-    offspring::make(view, (owner, name), wanted, prefix, pod, batch)
+    pod_creation::make(view, (owner, name), wanted, prefix, pod, batch)
 }
 
 /// Deletes the first `surplus` pods by [`rank`], and removes them from `active`.

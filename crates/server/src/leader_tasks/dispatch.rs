@@ -15,7 +15,7 @@ use std::{
 
 use admission::deleted_nodes::is_shut_out;
 use controllers::{
-    cluster::{namesake, namesake::Namesakes},
+    cluster::{name_conflict, name_conflict::Namesakes},
     survivors::awaited,
 };
 use leader::{Agents, Reply, Session, SessionWork};
@@ -179,10 +179,11 @@ impl Dispatch {
         };
         let view = self.store.view();
         let name = warning.map(|why| ("NodeNameConflict", why));
-        let address = namesake::same_address(&view, hello).map(|why| ("NodeAddressConflict", why));
+        let address =
+            name_conflict::same_address(&view, hello).map(|why| ("NodeAddressConflict", why));
         for (reason, why) in name.into_iter().chain(address) {
             tracing::warn!(event = "two machines", reason, why);
-            let command = namesake::event(&view, &hello.node, reason, why);
+            let command = name_conflict::event(&view, &hello.node, reason, why);
             self.store.propose(vec![command]).await?;
         }
         Ok(())

@@ -17,7 +17,7 @@ use axum::{
 };
 use config::{ClusterSettings, SourceConfig};
 use controllers::cluster::{
-    namesake,
+    name_conflict,
     token::{Role, Token, create, create_for_server, redeem},
 };
 use model::NodeName;
@@ -351,7 +351,7 @@ impl Joins {
             return Err(JoinRefusal::elsewhere(&self.store));
         }
         let talks = self.agents.talks(node);
-        match namesake::taken(&self.store.view(), node, machine, talks) {
+        match name_conflict::taken(&self.store.view(), node, machine, talks) {
             Some(why) => Err(JoinRefusal::new(StatusCode::CONFLICT, "AlreadyExists", why)),
             None => Ok(()),
         }

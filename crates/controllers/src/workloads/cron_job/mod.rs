@@ -26,9 +26,9 @@ use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, Ending, NewEvent, View};
 
 use self::due::{Due, Starts};
-use super::{offspring, owners, replica_set::REFUSED_SECONDS};
+use super::{owners, pod_creation, replica_set::REFUSED_SECONDS};
 use crate::{
-    Controller, Inputs, Plan,
+    Controller, Inputs, ReconcileResult,
     batch::{Batch, controlled_by},
 };
 
@@ -39,7 +39,7 @@ const NAME: &str = "cronjob-controller";
 const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 /// Creates the Jobs of every CronJob.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     view.of_kind(&GroupKind::of::<CronJob>(), None).map(|o| o.key().clone()).collect()
@@ -62,9 +62,9 @@ fn owner_of(job: &Object) -> Option<Key> {
     Some(Key::of::<CronJob>(&job.key().namespace, &owner.name))
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(cron) = object.view::<CronJob>() else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(cron) = object.view::<CronJob>() else { return ReconcileResult::default() };
     let jobs = view.owned_by(object.uid()).filter_map(|o| Some((o, o.view::<Job>()?)));
     let (jobs, status) = (jobs.collect(), cron.status.clone().unwrap_or_default());
     let (now, batch) = (inputs.now, Batch::default());
@@ -233,7 +233,7 @@ impl Sync<'_> {
     /// error.
     fn make(&mut self, name: &str, at: Timestamp, zone: &Zone) -> Result<(), ()> {
         let mut ledger = Ledger::new(self.view);
-        match offspring::admitted(self.view, &self.job(name, at, zone), &mut ledger) {
+        match pod_creation::admitted(self.view, &self.job(name, at, zone), &mut ledger) {
             Ok(job) => {
                 self.batch.first(ledger.charges());
                 self.batch.put_new(job);
@@ -333,11 +333,11 @@ impl Sync<'_> {
         }
     }
 
-    fn finish(mut self, wake_at: Option<Timestamp>) -> Plan {
+    fn finish(mut self, wake_at: Option<Timestamp>) -> ReconcileResult {
         if self.cron.status.as_ref().is_none_or(|before| *before != self.status) {
             self.batch.status(self.object, &self.status);
         }
-        self.batch.into_plan(wake_at)
+        self.batch.into_result(wake_at)
     }
 }
 

@@ -23,11 +23,12 @@ use self::{
 };
 use super::{
     conditions::{recast, tell_refusal, tell_wait},
-    offspring, owners,
+    owners, pod_creation,
     replica_set::{REFUSED_SECONDS, ruled_by},
-    revisions::{self, Owner, REVISION_LABEL, Revisions},
+    revisions,
+    revisions::{Owner, REVISION_LABEL, Revisions},
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, condition::WAITING, order, pods};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition::WAITING, order, pods};
 
 mod places;
 mod step;
@@ -42,7 +43,7 @@ const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 const FAILURES: &str = "daemonset.mainstay.io/failures";
 
 /// Maintains one pod of every DaemonSet on each suitable node.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     of_namespace(view, None)
@@ -86,11 +87,11 @@ fn shown(object: Option<&Object>) -> Option<impl PartialEq + use<>> {
     Some((node.metadata.labels.clone(), object?.is_terminating(), taints, ready))
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(set) = object.view::<DaemonSet>() else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(set) = object.view::<DaemonSet>() else { return ReconcileResult::default() };
     if object.is_terminating() || owners::is_closing(view, &key.namespace) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let mut status = set.status.clone().unwrap_or_default();
@@ -112,7 +113,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if set.status.as_ref() != Some(&status) {
         batch.status(object, &status);
     }
-    batch.into_plan(wake_at)
+    batch.into_result(wake_at)
 }
 
 /// Creates and deletes the next pods, and updates the status; returns the time of the next step.
@@ -194,7 +195,7 @@ fn carry_out(
     }
     let prefix = |_: &step::Creation<'_>| format!("{}-", object.key().name);
     let pod = |of: &step::Creation<'_>, prefix: &str, name: &str| {
-        let mut pod = offspring::pod_of(&template, object, prefix, name);
+        let mut pod = pod_creation::pod_of(&template, object, prefix, name);
         places::bind(pod.spec.get_or_insert_default(), of.node);
         if of.failures > 0 {
             let annotations = pod.metadata.annotations.get_or_insert_default();
@@ -203,7 +204,7 @@ fn carry_out(
         pod
     };
     let creates = work.creates.iter().copied();
-    offspring::make(view, (object, NAME), creates, prefix, pod, batch).refused
+    pod_creation::make(view, (object, NAME), creates, prefix, pod, batch).refused
 }
 
 /// Counts the pods for the status, as they were before this step.

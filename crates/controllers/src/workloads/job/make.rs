@@ -13,7 +13,10 @@ use state::View;
 use super::{NAME, TRACKING};
 use crate::{
     batch::Batch,
-    workloads::offspring::{self, CreationResult, pod_of},
+    workloads::{
+        pod_creation,
+        pod_creation::{CreationResult, pod_of},
+    },
 };
 
 /// The annotation and label with a pod's completion index.
@@ -46,7 +49,7 @@ pub(super) fn create(
     let pod = |order: &&Order, prefix: &str, name: &str| {
         one(&spec.template, owner, prefix, name, **order)
     };
-    offspring::make(view, (owner, NAME), orders, prefix, pod, batch)
+    pod_creation::make(view, (owner, NAME), orders, prefix, pod, batch)
 }
 
 fn one(template: &PodTemplateSpec, owner: &Object, prefix: &str, name: &str, order: Order) -> Pod {

@@ -19,7 +19,7 @@ use k8s_openapi::api::{
 use model::{GroupKind, Key, Object, Selector, Timestamp};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, Plan, batch::Batch, order};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, order};
 
 mod end;
 mod indexes;
@@ -36,7 +36,7 @@ const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 const MANAGER: &str = "kubernetes.io/job-controller";
 
 /// Runs every Job, and releases pods that no Job counts. So its objects are Jobs and such pods.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     let jobs = view.of_kind(&GroupKind::of::<Job>(), None).map(|o| o.key().clone());
@@ -119,15 +119,15 @@ fn finished_at(status: &JobStatus) -> Option<Timestamp> {
     Some(over.last_transition_time.as_ref().map(Timestamp::from).unwrap_or_default())
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
     if key.is::<Pod>() {
-        return if is_stray(view, object) { let_go(object) } else { Plan::default() };
+        return if is_stray(view, object) { let_go(object) } else { ReconcileResult::default() };
     }
-    let Some(job) = object.view::<Job>() else { return Plan::default() };
-    let Some(spec) = &job.spec else { return Plan::default() };
+    let Some(job) = object.view::<Job>() else { return ReconcileResult::default() };
+    let Some(spec) = &job.spec else { return ReconcileResult::default() };
     if spec.managed_by.as_deref().is_some_and(|by| by != MANAGER) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     if let Some(at) = job.status.as_ref().and_then(finished_at) {
         let expires = spec.ttl_seconds_after_finished.map(|s| at.plus_seconds(i64::from(s)));
@@ -137,22 +137,22 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
 }
 
 /// Deletes a finished Job at the end of its lifetime.
-fn expire(job: &Object, at: Option<Timestamp>, now: Timestamp) -> Plan {
-    let Some(at) = at.filter(|_| !job.is_terminating()) else { return Plan::default() };
+fn expire(job: &Object, at: Option<Timestamp>, now: Timestamp) -> ReconcileResult {
+    let Some(at) = at.filter(|_| !job.is_terminating()) else { return ReconcileResult::default() };
     if at > now {
-        return Plan { wake_at: Some(at), ..Plan::default() };
+        return ReconcileResult { wake_at: Some(at), ..ReconcileResult::default() };
     }
     let mut batch = Batch::default();
     batch.delete(job);
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
-fn let_go(object: &Object) -> Plan {
+fn let_go(object: &Object) -> ReconcileResult {
     let mut batch = Batch::default();
     if let Some(pod) = object.view::<Pod>() {
         batch.update(object, &untracked(pod));
     }
-    batch.into_plan(None)
+    batch.into_result(None)
 }
 
 /// The pod without the finalizer that keeps it until it is counted.

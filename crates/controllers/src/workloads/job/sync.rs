@@ -18,14 +18,14 @@ use super::{
     untracked,
 };
 use crate::{
-    Inputs, Plan,
+    Inputs, ReconcileResult,
     batch::Batch,
     condition::WAITING,
     order, pods,
     size::STEP_BYTES_MAX,
     workloads::{
-        offspring::CreationResult,
         owners,
+        pod_creation::CreationResult,
         replica_set::{REFUSED_SECONDS, rank},
     },
 };
@@ -40,7 +40,7 @@ pub(super) fn step(
     job: &Job,
     spec: &JobSpec,
     inputs: &Inputs<'_>,
-) -> Plan {
+) -> ReconcileResult {
     let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let selector = spec.selector.clone().unwrap_or_default();
     let claimed = owners::claim::<Pod>(view, object, &selector, &mut batch);
@@ -128,13 +128,13 @@ struct Sync<'a> {
 }
 
 impl Sync<'_> {
-    fn run(mut self) -> Plan {
+    fn run(mut self) -> ReconcileResult {
         if self.defer_uncounted() {
             // Nothing is decided until all ended pods are counted.
             self.count();
             self.release(false);
             self.batch.status(self.object, &self.status);
-            return self.batch.into_plan(None);
+            return self.batch.into_result(None);
         }
         let held = self.held();
         let (mut active, mut leaving) = (self.number(Fate::Active), self.leaving());
@@ -553,7 +553,7 @@ impl Sync<'_> {
     }
 
     /// Writes the status; the Job ends when its last pod is gone.
-    fn finish(mut self, over: Option<End>, active: i32, leaving: i32) -> Plan {
+    fn finish(mut self, over: Option<End>, active: i32, leaving: i32) -> ReconcileResult {
         if let Some(end) = over {
             let (target, last) = match end.succeeded {
                 true => ("SuccessCriteriaMet", "Complete"),
@@ -576,7 +576,7 @@ impl Sync<'_> {
         if self.job.status.as_ref() != Some(&self.status) {
             self.batch.status(self.object, &self.status);
         }
-        self.batch.into_plan(self.wake_at)
+        self.batch.into_result(self.wake_at)
     }
 
     fn tell_end(&mut self, end: &End) {

@@ -14,7 +14,7 @@ use k8s_openapi::{
 use model::Object;
 
 use super::retention::Retention;
-use crate::workloads::{offspring::pod_of, revisions::REVISION_LABEL};
+use crate::workloads::{pod_creation::pod_of, revisions::REVISION_LABEL};
 
 const NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";

@@ -31,12 +31,13 @@ use self::{
 };
 use super::{
     conditions::{recast, tell_refusal, tell_wait},
-    offspring::{self, BURST_MAX},
-    owners,
+    owners, pod_creation,
+    pod_creation::BURST_MAX,
     replica_set::{REFUSED_SECONDS, ruled_by},
-    revisions::{self, Owner, Revisions},
+    revisions,
+    revisions::{Owner, Revisions},
 };
-use crate::{Controller, Inputs, Plan, batch::Batch, condition::WAITING, order, pods};
+use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition::WAITING, order, pods};
 
 mod growth;
 pub(crate) mod identity;
@@ -46,7 +47,7 @@ mod step;
 const NAME: &str = "statefulset-controller";
 
 /// Maintains the pods of every StatefulSet.
-pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, plan };
+pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
 
 fn all(view: &View) -> BTreeSet<Key> {
     of_namespace(view, None)
@@ -114,11 +115,11 @@ pub(crate) fn claims_scaled_away(view: &View, live: &Object, next: &StatefulSet)
     keys
 }
 
-fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
-    let Some(object) = view.object(key) else { return Plan::default() };
-    let Some(set) = object.view::<StatefulSet>() else { return Plan::default() };
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some(object) = view.object(key) else { return ReconcileResult::default() };
+    let Some(set) = object.view::<StatefulSet>() else { return ReconcileResult::default() };
     if object.is_terminating() || owners::is_closing(view, &key.namespace) {
-        return Plan::default();
+        return ReconcileResult::default();
     }
     let mut batch = Batch::with_free_bytes(inputs.free_bytes);
     let mut status = set.status.clone().unwrap_or_default();
@@ -142,7 +143,7 @@ fn plan(view: &View, key: &Key, inputs: &Inputs<'_>) -> Plan {
     if set.status.as_ref() != Some(&status) {
         batch.status(object, &status);
     }
-    batch.into_plan(wake_at)
+    batch.into_result(wake_at)
 }
 
 /// One step of one StatefulSet.
@@ -319,7 +320,7 @@ impl<'a> Step<'a, '_> {
         for (ordinal, member) in waiting {
             for claim in identity::claims(self.object, self.set, *ordinal) {
                 if self.live_claim(&claim).is_none() {
-                    let claim = offspring::admitted(self.view, &claim, ledger)?;
+                    let claim = pod_creation::admitted(self.view, &claim, ledger)?;
                     self.put_claim(claim, &member.object.key().name);
                 }
             }
@@ -361,9 +362,9 @@ impl<'a> Step<'a, '_> {
         super::storage_quota::check(self.view, self.object, &name, self.batch)?;
         let missing: Vec<_> = claims.iter().filter(|claim| live(claim).is_none()).collect();
         let missing: Result<Vec<Object>, Refusal> =
-            missing.into_iter().map(|c| offspring::admitted(self.view, c, ledger)).collect();
+            missing.into_iter().map(|c| pod_creation::admitted(self.view, c, ledger)).collect();
         let missing = missing?;
-        let pod = offspring::admitted(self.view, &pod, ledger)?;
+        let pod = pod_creation::admitted(self.view, &pod, ledger)?;
         let set = &self.object.key().name;
         for claim in missing {
             self.put_claim(claim, &name);

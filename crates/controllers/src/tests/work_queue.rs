@@ -6,7 +6,9 @@ use serde_json::json;
 use state::{ClusterConfig, Command, Entry, HISTORY_MAX, State};
 
 use super::world::{World, deployment};
-use crate::{Agenda, Inputs, Pool, Timing, agenda::ROUND_COMMANDS_MAX, survivors::Survivors};
+use crate::{
+    Inputs, Pool, Timing, WorkQueue, survivors::Survivors, work_queue::ROUND_COMMANDS_MAX,
+};
 
 /// The agenda of a new leader plans every object once, then only those that changed or are due.
 #[test]
@@ -31,8 +33,8 @@ fn a_round_costs_what_changed() {
     let mut state = State::default();
     let configure = Command::Configure(ClusterConfig::with_id("test"));
     state.apply(Entry::new(RequestId(1), Timestamp(0), vec![configure]));
-    let mut agenda = Agenda::default();
-    let planned = agenda.round(state.view(), &at(0));
+    let mut work_queue = WorkQueue::default();
+    let planned = work_queue.round(state.view(), &at(0));
     let built_in = planned.iter().filter(|p| !p.controller.starts_with("apiservice"));
     assert_eq!(
         built_in.count(),
@@ -40,16 +42,16 @@ fn a_round_costs_what_changed() {
         "namespaces, roles and bindings, classes of priorities, storage, Ingresses and Gateways"
     );
     // No command was applied, so no object changed and none is planned again.
-    assert!(agenda.round(state.view(), &at(0)).is_empty());
+    assert!(work_queue.round(state.view(), &at(0)).is_empty());
     // A refused command is repeated after a while, the others are not.
-    agenda.refused(&planned[0], Timestamp(0));
-    assert_eq!(agenda.wake_at(), Some(Timestamp(5000)));
-    assert!(agenda.round(state.view(), &at(4999)).is_empty());
-    let again = agenda.round(state.view(), &at(5000));
+    work_queue.refused(&planned[0], Timestamp(0));
+    assert_eq!(work_queue.wake_at(), Some(Timestamp(5000)));
+    assert!(work_queue.round(state.view(), &at(4999)).is_empty());
+    let again = work_queue.round(state.view(), &at(5000));
     assert_eq!(again, planned[..1]);
-    assert_eq!(agenda.wake_at(), None);
+    assert_eq!(work_queue.wake_at(), None);
     // A new leader plans the same commands.
-    assert_eq!(Agenda::default().round(state.view(), &at(0)), planned);
+    assert_eq!(WorkQueue::default().round(state.view(), &at(0)), planned);
 }
 
 /// Must not happen: a large commit is planned in one round, so that all of its commands are in
@@ -63,7 +65,7 @@ fn a_large_commit_is_decided_in_rounds() {
         set["kind"] = "ReplicaSet".into();
         world.put(set);
     }
-    let first = world.agenda.clone().round(world.view(), &world.inputs());
+    let first = world.work_queue.clone().round(world.view(), &world.inputs());
     let commands: usize = first.iter().map(|planned| planned.commands.len()).sum();
     assert_eq!(commands, ROUND_COMMANDS_MAX);
     loop {

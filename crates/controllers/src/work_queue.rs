@@ -40,7 +40,7 @@ pub struct Proposal {
 /// All of this follows from State: a new leader starts with an empty agenda, which plans every
 /// object once.
 #[derive(Clone, Debug, Default)]
-pub struct Agenda {
+pub struct WorkQueue {
     seen: Option<Revision>,
     wakes: Wakes,
     /// The objects that a full round left for the next round.
@@ -49,7 +49,7 @@ pub struct Agenda {
     cluster: Cluster,
 }
 
-impl Agenda {
+impl WorkQueue {
     /// Plans the objects that changed since the last round or are due at `inputs.now`, in the order
     /// of the controllers, until there are [`ROUND_COMMANDS_MAX`] commands. A round without
     /// commands means that no work is left.
@@ -71,7 +71,7 @@ impl Agenda {
             let controller = &CONTROLLERS[index];
             let plan = match controller.name {
                 scheduler::NAME => scheduler::plan_on(&mut self.cluster, view, &inputs),
-                _ => (controller.plan)(view, &key, &inputs),
+                _ => (controller.reconcile)(view, &key, &inputs),
             };
             self.wakes.set((index, key.clone()), plan.wake_at);
             commands += plan.commands.len();
