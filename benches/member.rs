@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
 
-use mainstay::raft::{Config, Machine, Node, TcpDial};
+use mainstay::raft::{Config, RaftNode, StateMachine, TcpDial};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -33,7 +33,7 @@ pub(crate) async fn put(stream: &mut TcpStream, key: u64) -> Result<()> {
 #[derive(Default)]
 struct Values(BTreeMap<[u8; 8], Vec<u8>>);
 
-impl Machine for Values {
+impl StateMachine for Values {
     type Response = ();
 
     fn apply(&mut self, _: u64, _: u64, entry: &[u8]) -> std::result::Result<(), String> {
@@ -66,7 +66,7 @@ pub(crate) async fn part(dir: &Path) -> Result<()> {
     let peers = TcpListener::bind(address).await?;
     let address = peers.local_addr()?.to_string();
     let config = Config::new(dir.join("log"), &address);
-    let node = Node::start(config, Values::default(), Arc::new(TcpDial)).await?;
+    let node = RaftNode::start(config, Values::default(), Arc::new(TcpDial)).await?;
     std::fs::write(dir.join(PEER), format!("{} {address}", node.id()))?;
     let serving = node.clone();
     tokio::spawn(async move {
@@ -91,7 +91,7 @@ pub(crate) async fn part(dir: &Path) -> Result<()> {
 }
 
 /// Takes writes at the address that the member had before, if any.
-async fn clients(node: &Node<Values>, dir: &Path) -> Result<SocketAddr> {
+async fn clients(node: &RaftNode<Values>, dir: &Path) -> Result<SocketAddr> {
     let file = dir.join("clients");
     let known = std::fs::read_to_string(&file).unwrap_or_else(|_| "127.0.0.1:0".to_owned());
     let listener = TcpListener::bind(known).await?;

@@ -4,11 +4,13 @@
 //! time. The second should take at most twice as long as the first. Run with `cargo bench --
 //! propose`; `TMPDIR` chooses the disk.
 
-use std::error::Error;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    error::Error,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use mainstay::raft::{Config, Disk, Machine, Node, RealDisk, TcpDial};
+use mainstay::raft::{Config, Disk, RaftNode, RealDisk, StateMachine, TcpDial};
 
 /// Proposals that are measured one after the other.
 const ROUNDS: u32 = 3_000;
@@ -24,7 +26,7 @@ const RECORD_BYTES: usize = ENTRY_BYTES + 40;
 /// Counts entries: the state machine should cost nothing.
 struct Count(u64);
 
-impl Machine for Count {
+impl StateMachine for Count {
     type Response = u64;
 
     fn apply(&mut self, _: u64, _: u64, _: &[u8]) -> Result<u64, String> {
@@ -78,7 +80,7 @@ fn raw(dir: &std::path::Path) -> Result<Duration, Box<dyn Error>> {
 pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let config = Config::new(dir.path().join("node"), "127.0.0.1:1");
-    let node = Node::start(config, Count(0), Arc::new(TcpDial)).await?;
+    let node = RaftNode::start(config, Count(0), Arc::new(TcpDial)).await?;
     node.init_single().await?;
     node.propose([1; ENTRY_BYTES]).await?;
 

@@ -25,7 +25,7 @@ use mainstay::{
     model::Timestamp,
     pki::KeyFiles,
     raft,
-    raft::{Machine, Node, TcpDial},
+    raft::{RaftNode, StateMachine, TcpDial},
 };
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -234,7 +234,7 @@ fn opens_server(stored: &Stored) {
 /// A state machine without state, to create an empty log.
 struct Nothing;
 
-impl Machine for Nothing {
+impl StateMachine for Nothing {
     type Response = ();
 
     fn apply(&mut self, _: u64, _: u64, _: &[u8]) -> Result<(), String> {
@@ -263,7 +263,7 @@ fn a_first_start_that_broke_off_goes_on() {
     fs::remove_dir_all(&log).unwrap();
     block_on(async {
         let config = raft::Config::new(&log, "127.0.0.1:6443");
-        let node = Node::start(config, Nothing, Arc::new(TcpDial)).await.unwrap();
+        let node = RaftNode::start(config, Nothing, Arc::new(TcpDial)).await.unwrap();
         node.init_single().await.unwrap();
         node.shutdown().await.unwrap();
     });

@@ -3,20 +3,23 @@
 //! During an update, servers of two releases run side by side. Each server asks the others for the
 //! newest format that they read, and writes entries in the newest format that all of them read.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::sync::Weak;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::{Weak, atomic::Ordering},
+    time::Duration,
+};
 
 use openraft::rt::WatchReceiver;
 
-use super::network::Connection;
-use super::node::{Inner, Node};
-use super::types::NodeId;
-use super::values::Member;
-use super::wire::Kind;
-use super::{FORMAT_MIN, Machine};
+use super::{
+    FORMAT_MIN, StateMachine,
+    network::Connection,
+    node::{Inner, RaftNode},
+    types::NodeId,
+    values::Member,
+    wire::Kind,
+};
 
 /// The time between two rounds of questions.
 const EVERY: Duration = Duration::from_secs(5);
@@ -24,7 +27,7 @@ const EVERY: Duration = Duration::from_secs(5);
 /// The time within which another server must answer.
 const ASK_MAX: Duration = Duration::from_secs(2);
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// The newest format of entries that every member reads; [`FORMAT_MIN`] until each of them has
     /// answered once.
     pub fn format(&self) -> u16 {
@@ -70,11 +73,11 @@ fn closed(error: &io::Error) -> bool {
 }
 
 /// Asks the other members again and again. Ends with the node.
-pub(super) async fn watch<M: Machine>(inner: Weak<Inner<M>>) {
+pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some(mut server) = inner.upgrade().map(|inner| inner.raft.server_metrics()) else { return };
     let mut answers = Answers::default();
     let mut connections = BTreeMap::new();
-    while let Some(node) = inner.upgrade().map(Node) {
+    while let Some(node) = inner.upgrade().map(RaftNode) {
         let (own, dial, mut others) = (node.id(), node.0.dial.clone(), node.members());
         // A node without members may still join a cluster of older servers.
         let newest = if others.is_empty() { FORMAT_MIN } else { M::FORMAT };

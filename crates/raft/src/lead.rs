@@ -1,18 +1,21 @@
 //! Chooses the leader: a server that stops, or whose disk is full or slow, hands the lead to
 //! another server.
 
-use std::cmp::Reverse;
-use std::io;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::{
+    cmp::Reverse,
+    io,
+    sync::{Arc, Weak, atomic::Ordering},
+    time::Duration,
+};
 
-use super::network::Connection;
-use super::node::{Inner, Node, stopped};
-use super::types::NodeId;
-use super::values::{Member, Role};
-use super::wire::Kind;
-use super::{Error, Machine};
+use super::{
+    Error, StateMachine,
+    network::Connection,
+    node::{Inner, RaftNode, stopped},
+    types::NodeId,
+    values::{Member, Role},
+    wire::Kind,
+};
 
 /// The time within which another server must answer whether it could lead.
 const ASK_MAX: Duration = Duration::from_millis(500);
@@ -37,7 +40,7 @@ fn handicap(is_full: bool, is_slow: bool) -> Option<Handicap> {
     }
 }
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// If this node leads, hands the lead to another voter that can take it, and returns that
     /// voter. So the other servers do not have to wait for an election when this server stops.
     pub async fn step_down(&self) -> Result<Option<NodeId>, Error> {
@@ -47,7 +50,7 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// As [`Node::step_down`]; if `quick`, only to a server whose disk is not slow.
+    /// As [`RaftNode::step_down`]; if `quick`, only to a server whose disk is not slow.
     async fn pass_on(&self, quick: bool) -> Result<Option<NodeId>, Error> {
         if !self.is_leader() {
             return Ok(None);
@@ -107,7 +110,7 @@ impl<M: Machine> Node<M> {
     }
 }
 
-impl<M: Machine> Inner<M> {
+impl<M: StateMachine> Inner<M> {
     /// Whether this server has space for proposals and has not lost log entries.
     pub(super) fn could_lead(&self) -> bool {
         self.log.healing().is_none() && !*self.log.low().borrow()
@@ -124,11 +127,11 @@ impl<M: Machine> Inner<M> {
 /// Hands over the lead whenever the disk is full or slow. With a full disk, this server does not
 /// stand for election until there is space; with a slow one it does, since all others may be slow
 /// too. Ends with the node.
-pub(super) async fn make_way<M: Machine>(inner: Weak<Inner<M>>) {
+pub(super) async fn make_way<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some((mut full, mut role)) = inner.upgrade().map(watched) else { return };
     let mut before = None;
     loop {
-        let Some(node) = inner.upgrade().map(Node) else { return };
+        let Some(node) = inner.upgrade().map(RaftNode) else { return };
         let is_full = *full.borrow_and_update();
         let leads = role.borrow_and_update().is_leader;
         // Read before `stand`, so that the loop runs once more after the hold has ended.
@@ -151,12 +154,12 @@ pub(super) async fn make_way<M: Machine>(inner: Weak<Inner<M>>) {
 
 type Signals = (tokio::sync::watch::Receiver<bool>, tokio::sync::watch::Receiver<Role>);
 
-fn watched<M: Machine>(inner: Arc<Inner<M>>) -> Signals {
+fn watched<M: StateMachine>(inner: Arc<Inner<M>>) -> Signals {
     (inner.log.low(), inner.role.clone())
 }
 
 /// Hands over the lead; when that fails, logs it only if the reason is new.
-async fn leave<M: Machine>(node: &Node<M>, why: Handicap, is_new: bool) {
+async fn leave<M: StateMachine>(node: &RaftNode<M>, why: Handicap, is_new: bool) {
     let handed = match why {
         Handicap::Full => node.step_down().await,
         Handicap::Slow => node.pass_on(true).await,

@@ -3,9 +3,9 @@
 //!
 //! In: proposals (bytes) from `server::leader_tasks::controller_manager` and from writes through
 //! the API, and the peers' messages over the streams that `server` accepts. Out: each committed
-//! entry, once and in order, to the one [`Machine`] that the log drives, and the machine's answer
-//! to the proposer. Only `server` calls this room: it starts a [`Node`] and passes it accepted
-//! streams.
+//! entry, once and in order, to the one [`StateMachine`] that the log drives, and the machine's
+//! answer to the proposer. Only `server` calls this room: it starts a [`RaftNode`] and passes it
+//! accepted streams.
 //!
 //! The log never reads the content of an entry, never decides, never acknowledges an entry that a
 //! majority has not fsynced, never cuts off an entry that may have been acknowledged, and exposes
@@ -32,7 +32,6 @@ mod keys;
 mod lead;
 mod lease;
 mod log;
-mod machine;
 mod members;
 mod meta;
 mod mutex;
@@ -50,6 +49,7 @@ mod silence;
 mod snapshot;
 mod snapshot_file;
 mod start;
+mod state_machine;
 mod stored;
 mod types;
 mod values;
@@ -58,10 +58,10 @@ mod wire;
 pub use disk::{Disk, RealDisk};
 pub use key_file::KeyFile;
 pub use log::{FSYNC_BUCKETS_SECONDS, FsyncTimes};
-pub use machine::{AppliedIndex, DIGEST_EVERY};
 pub use network::{ByteStream, Connecting, Dial, TcpDial, TlsDial};
-pub use node::Node;
+pub use node::RaftNode;
 pub use salvage::salvage;
+pub use state_machine::{AppliedIndex, DIGEST_EVERY};
 pub use types::NodeId;
 pub use values::{
     Config, Digest, Divergence, Member, Metrics, Peer, ProposeError, ReadError, Role,
@@ -92,12 +92,12 @@ pub const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 ///
 /// Every server runs one machine, gives it the same entries in the same order, and expects the same
 /// result; so the machine must not use clocks or randomness.
-pub trait Machine: Send + Sync + 'static {
+pub trait StateMachine: Send + Sync + 'static {
     /// The answer to the proposer of an entry once the entry is applied.
     type Response: Send + 'static;
 
     /// The newest format of entries that the machine reads. Proposers write the newest one that all
-    /// servers read ([`Node::format`]).
+    /// servers read ([`RaftNode::format`]).
     const FORMAT: u16 = FORMAT_MIN;
 
     /// Applies one committed entry and returns the answer for its proposer.

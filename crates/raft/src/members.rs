@@ -1,21 +1,26 @@
 //! The members of the cluster, and their changes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use openraft::Instant as _;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::rt::WatchReceiver;
-use openraft::{BasicNode, ChangeMembers};
+use openraft::{
+    BasicNode, ChangeMembers, Instant as _,
+    errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    rt::WatchReceiver,
+};
 use tokio::time::Instant;
 
-use super::mutex::lock;
-use super::node::{Node, RETRY, stopped};
-use super::types::{NodeId, Types};
-use super::values::Member;
-use super::{Error, Machine};
+use super::{
+    Error, StateMachine,
+    mutex::lock,
+    node::{RETRY, RaftNode, stopped},
+    types::{NodeId, Types},
+    values::Member,
+};
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// The time since the last answer of each other server; for the leader only. Servers that never
     /// answered are missing.
     pub fn answered(&self) -> BTreeMap<NodeId, Duration> {

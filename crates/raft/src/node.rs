@@ -1,36 +1,43 @@
 //! One server of the log: the interface for other rooms.
 
-use std::collections::BTreeSet;
-use std::fmt;
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicBool, AtomicU16, Ordering},
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU16, Ordering},
+    },
+    time::Duration,
 };
-use std::time::Duration;
 
-use openraft::Instant as _;
-use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
-use openraft::raft::ReadPolicy;
-use openraft::rt::WatchReceiver;
-use openraft::{BasicNode, Raft, ServerState};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinHandle;
-use tokio::time::Instant;
-
-use super::keys::Keys;
-use super::lease::VoteHolds;
-use super::log::Log;
-use super::machine::{AppliedIndex, Digests, Driver, Refusal};
-use super::mutex::lock;
-use super::network::{Connection, Dial};
-use super::snapshot::Snapshots;
-use super::types::{Command, NodeId, Types, term_of};
-use super::values::{
-    Config, Digest, Divergence, Member, Metrics, PROPOSED_BYTES_MAX, Peer, ProposeError, ReadError,
-    Role,
+use openraft::{
+    BasicNode, Instant as _, Raft, ServerState,
+    errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError},
+    raft::ReadPolicy,
+    rt::WatchReceiver,
 };
-use super::wire::Kind;
-use super::{ENTRY_BYTES_MAX, Error, Machine};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinHandle,
+    time::Instant,
+};
+
+use super::{
+    ENTRY_BYTES_MAX, Error, StateMachine,
+    keys::Keys,
+    lease::VoteHolds,
+    log::Log,
+    mutex::lock,
+    network::{Connection, Dial},
+    snapshot::Snapshots,
+    state_machine::{AppliedIndex, Digests, Driver, Refusal},
+    types::{Command, NodeId, Types, term_of},
+    values::{
+        Config, Digest, Divergence, Member, Metrics, PROPOSED_BYTES_MAX, Peer, ProposeError,
+        ReadError, Role,
+    },
+    wire::Kind,
+};
 
 /// The time between two attempts at an operation that only has to wait: for a majority to confirm a
 /// new leader, or for another process to release the directory.
@@ -43,15 +50,15 @@ const LEAVE_MAX: Duration = Duration::from_secs(2);
 const PROPOSAL_BYTES: u32 = 512;
 
 /// A cheap handle on a running node.
-pub struct Node<M: Machine>(pub(super) Arc<Inner<M>>);
+pub struct RaftNode<M: StateMachine>(pub(super) Arc<Inner<M>>);
 
-impl<M: Machine> Clone for Node<M> {
+impl<M: StateMachine> Clone for RaftNode<M> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-pub(super) struct Inner<M: Machine> {
+pub(super) struct Inner<M: StateMachine> {
     pub(super) id: NodeId,
     pub(super) config: Config,
     pub(super) raft: Raft<Types, Driver<M>>,
@@ -84,7 +91,7 @@ pub(super) struct Inner<M: Machine> {
     pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// The id of this node, drawn at random when its directory was created.
     pub fn id(&self) -> NodeId {
         self.0.id
@@ -261,7 +268,7 @@ impl<M: Machine> Node<M> {
         all.into_iter().find_map(|(_, found)| found).map_or(Ok(compared), Err)
     }
 
-    /// As [`Node::compare_digests`], with the result for each member that could be compared.
+    /// As [`RaftNode::compare_digests`], with the result for each member that could be compared.
     pub async fn compare_each(&self) -> Vec<(Member, Option<Divergence>)> {
         let mut compared = Vec::new();
         for peer in self.members().into_iter().filter(|member| member.id != self.0.id) {
@@ -358,7 +365,7 @@ impl<M: Machine> Node<M> {
     }
 }
 
-impl<M: Machine> Inner<M> {
+impl<M: StateMachine> Inner<M> {
     /// Whether this node has restarted so recently that a leader may still rely on it.
     pub(super) fn holds_votes(&self) -> bool {
         Instant::now() < self.votes_from

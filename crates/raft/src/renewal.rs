@@ -3,15 +3,18 @@
 //!
 //! Snapshots are written anew. The log is not: a snapshot takes the place of its older entries.
 
-use std::io;
-use std::sync::Weak;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::{
+    io,
+    sync::{Weak, atomic::Ordering},
+    time::Duration,
+};
 
 use openraft::rt::WatchReceiver;
 
-use super::node::{Inner, Node, stopped};
-use super::{ENCRYPTED_SINCE, Error, Machine};
+use super::{
+    ENCRYPTED_SINCE, Error, StateMachine,
+    node::{Inner, RaftNode, stopped},
+};
 
 /// The time between two looks at the key file and at what needs older keys.
 const EVERY: Duration = Duration::from_secs(5);
@@ -43,9 +46,9 @@ fn next(older: Option<u64>, snapshot: Option<u64>, applied: Option<u64>) -> Step
 }
 
 /// Looks again and again. Ends with the node.
-pub(super) async fn watch<M: Machine>(inner: Weak<Inner<M>>) {
+pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let mut problem = String::new();
-    while let Some(node) = inner.upgrade().map(Node) {
+    while let Some(node) = inner.upgrade().map(RaftNode) {
         let (found, pause) = match node.0.leave_older_keys().await {
             Ok(is_under_way) => (String::new(), if is_under_way { SOON } else { EVERY }),
             Err(error) => (text_of(&error), EVERY),
@@ -66,14 +69,14 @@ fn text_of(error: &Error) -> String {
     }
 }
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// Whether something on the disk still needs another key than the newest, or is in plain.
     pub fn needs_older_keys(&self) -> bool {
         self.0.needs_older_keys.load(Ordering::Relaxed)
     }
 }
 
-impl<M: Machine> Inner<M> {
+impl<M: StateMachine> Inner<M> {
     /// Takes the next step; returns whether it goes on in the background.
     async fn leave_older_keys(&self) -> Result<bool, Error> {
         let read = self.read_keys();

@@ -5,18 +5,20 @@ use std::path::Path;
 
 use openraft::{EntryPayload, RaftLogReader};
 
-use super::log::{Log, next_of};
-use super::snapshot::Snapshots;
-use super::start::{lock_dir, open_log};
-use super::types::term_of;
-use super::values::Config;
-use super::{Error, Machine};
+use super::{
+    Error, StateMachine,
+    log::{Log, next_of},
+    snapshot::Snapshots,
+    start::{lock_dir, open_log},
+    types::term_of,
+    values::Config,
+};
 
 /// Brings `machine` to the state after the last entry in the folder.
 ///
 /// Nobody can say any more which of the last entries a majority had. All of them count, because an
 /// acknowledged entry is among them, if there is one. The folder is repaired as for a start.
-pub async fn salvage<M: Machine>(config: &Config, mut machine: M) -> Result<M, Error> {
+pub async fn salvage<M: StateMachine>(config: &Config, mut machine: M) -> Result<M, Error> {
     if !config.dir.join("log").exists() {
         return Err(Error::Config(format!("{} holds no log", config.dir.display())));
     }
@@ -28,7 +30,7 @@ pub async fn salvage<M: Machine>(config: &Config, mut machine: M) -> Result<M, E
     read.map(|()| machine)
 }
 
-async fn replay<M: Machine>(
+async fn replay<M: StateMachine>(
     dir: &Path,
     snapshots: &Snapshots,
     mut log: Log,

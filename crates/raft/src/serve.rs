@@ -1,24 +1,26 @@
 //! Answers the requests of other servers.
 
-use std::io;
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use serde::Serialize;
 
-use super::mutex::lock;
-use super::network::ByteStream;
-use super::node::{Inner, Node};
-use super::types::{NodeId, Snapshot, SnapshotBytes, Types, Vote};
-use super::wire::{
-    AppendAnswer, AppendCall, Kind, SnapshotHead, To, bad, decode_append, read_frame, write_frame,
+use super::{
+    SNAPSHOT_BYTES_MAX, StateMachine,
+    mutex::lock,
+    network::ByteStream,
+    node::{Inner, RaftNode},
+    types::{NodeId, Snapshot, SnapshotBytes, Types, Vote},
+    wire::{
+        AppendAnswer, AppendCall, Kind, SnapshotHead, To, bad, decode_append, read_frame,
+        write_frame,
+    },
 };
-use super::{Machine, SNAPSHOT_BYTES_MAX};
 
 /// Most bytes that are allocated for a snapshot before it arrives.
 const SNAPSHOT_BYTES_AHEAD: usize = 16 << 20;
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// Answers a peer's requests on a stream that the peer opened, until the peer closes it.
     ///
     /// The caller must have proven the identity of the peer.
@@ -48,7 +50,11 @@ impl<M: Machine> Node<M> {
     }
 }
 
-async fn answer<M: Machine>(node: &Node<M>, kind: Kind, body: &[u8]) -> io::Result<Vec<u8>> {
+async fn answer<M: StateMachine>(
+    node: &RaftNode<M>,
+    kind: Kind,
+    body: &[u8],
+) -> io::Result<Vec<u8>> {
     let inner = &*node.0;
     match kind {
         Kind::Append => {
@@ -111,7 +117,7 @@ async fn answer<M: Machine>(node: &Node<M>, kind: Kind, body: &[u8]) -> io::Resu
 
 /// Refuses requests for another server that had this address before. An answer in its name would
 /// ignore its votes, and count this server twice.
-fn meant_for<M: Machine>(inner: &Inner<M>, to: Option<NodeId>) -> io::Result<()> {
+fn meant_for<M: StateMachine>(inner: &Inner<M>, to: Option<NodeId>) -> io::Result<()> {
     match to.filter(|to| *to != inner.id) {
         Some(other) => {
             Err(io::Error::other(format!("{other:016x} is not here, but {:016x}", inner.id)))
@@ -122,7 +128,7 @@ fn meant_for<M: Machine>(inner: &Inner<M>, to: Option<NodeId>) -> io::Result<()>
 
 /// The answer of a server that lost entries which it may have acknowledged: it cannot know which
 /// servers have these entries, so it does not vote.
-fn no_vote<M: Machine>(inner: &Inner<M>) -> VoteResponse<Types> {
+fn no_vote<M: StateMachine>(inner: &Inner<M>) -> VoteResponse<Types> {
     let vote = inner.log.vote().unwrap_or_else(|| Vote::new(0, 0));
     VoteResponse::new(vote, inner.log.last(), false)
 }
@@ -151,7 +157,7 @@ async fn receive(stream: &mut impl ByteStream, head: &SnapshotHead) -> io::Resul
 
 /// Writes the snapshot to disk before it is installed: a full disk then refuses the peer, which
 /// tries again, and does not stop this server.
-async fn install<M: Machine>(
+async fn install<M: StateMachine>(
     inner: &Inner<M>,
     head: SnapshotHead,
     data: SnapshotBytes,

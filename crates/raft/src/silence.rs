@@ -1,12 +1,16 @@
 //! The leader logs when a server falls silent and when it answers again, once each.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Weak;
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Weak,
+    time::Duration,
+};
 
-use super::Machine;
-use super::node::{Inner, Node};
-use super::types::NodeId;
+use super::{
+    StateMachine,
+    node::{Inner, RaftNode},
+    types::NodeId,
+};
 
 /// The silence after which a server is reported: some heartbeats may be late.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
@@ -16,11 +20,11 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// Checks while this node leads, since other nodes do not hear from all servers. Ends with the
 /// node.
-pub(super) async fn watch<M: Machine>(inner: Weak<Inner<M>>) {
+pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
     let Some(mut role) = inner.upgrade().map(|inner| inner.role.clone()) else { return };
     let mut silent = BTreeSet::new();
     while role.wait_for(|role| role.is_leader).await.is_ok() {
-        let Some(node) = inner.upgrade().map(Node) else { return };
+        let Some(node) = inner.upgrade().map(RaftNode) else { return };
         let answers = changes(&mut silent, &node.silence().unwrap_or_default());
         for member in node.members() {
             let (id, address) = (format!("{:016x}", member.id), member.address);

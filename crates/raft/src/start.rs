@@ -1,41 +1,51 @@
 //! Starts a node: its directory, its id, and its background tasks.
 
-use std::fs::{File, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU16};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::{
+    fs::{File, OpenOptions},
+    io::Write,
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+    pin::Pin,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU16},
+    },
+    time::Duration,
+};
 
-use openraft::Raft;
-use openraft::rt::WatchReceiver;
-use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
+use openraft::{Raft, rt::WatchReceiver};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::Instant,
+};
 
-use super::disk::{Disk, PRIVATE, private_dir, sync_dir};
-use super::keys::Keys;
-use super::lease::{VOTE_HOLD_MAX, VoteHolds};
-use super::log::{Log, Options};
-use super::machine::{AppliedIndex, Digests, Driver, Refusal};
-use super::mutex::lock;
-use super::network::{Addresses, Dial, Network};
-use super::node::{Inner, Node, RETRY, stopped};
-use super::snapshot::Snapshots;
-use super::types::NodeId;
-use super::values::{Config, PROPOSED_BYTES_MAX, Role};
-use super::{Error, FORMAT_MIN, JOIN_ANEW, Machine, formats, lead, renewal, silence};
+use super::{
+    Error, FORMAT_MIN, JOIN_ANEW, StateMachine,
+    disk::{Disk, PRIVATE, private_dir, sync_dir},
+    formats,
+    keys::Keys,
+    lead,
+    lease::{VOTE_HOLD_MAX, VoteHolds},
+    log::{Log, Options},
+    mutex::lock,
+    network::{Addresses, Dial, Network},
+    node::{Inner, RETRY, RaftNode, stopped},
+    renewal, silence,
+    snapshot::Snapshots,
+    state_machine::{AppliedIndex, Digests, Driver, Refusal},
+    types::NodeId,
+    values::{Config, PROPOSED_BYTES_MAX, Role},
+};
 
 /// Most time that a starting node waits until an earlier process releases the directory.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-impl<M: Machine> Node<M> {
+impl<M: StateMachine> RaftNode<M> {
     /// Opens the directory, restores the machine, and joins the cluster to which the node belongs.
     ///
-    /// A new directory belongs to no cluster: call [`Node::init_single`] on the first server, and
-    /// [`Node::add`] on the leader for every other server. The caller passes the streams that other
-    /// servers open to [`Node::serve`].
+    /// A new directory belongs to no cluster: call [`RaftNode::init_single`] on the first server,
+    /// and [`RaftNode::add`] on the leader for every other server. The caller passes the streams
+    /// that other servers open to [`RaftNode::serve`].
     ///
     /// Behind a box and never inlined, openraft is compiled once for a machine, not by each caller.
     #[inline(never)]
@@ -121,7 +131,7 @@ impl<M: Machine> Node<M> {
         let mut server = self.0.raft.server_metrics();
         let roles = supervisor::spawn(async move {
             while let Some(inner) = node.upgrade() {
-                let node = Node(inner);
+                let node = RaftNode(inner);
                 let (term, leader) = {
                     let metrics = server.borrow_watched();
                     (metrics.vote.leader_id.term, metrics.current_leader)
@@ -168,7 +178,7 @@ impl<M: Machine> Node<M> {
     }
 }
 
-impl<M: Machine> Inner<M> {
+impl<M: StateMachine> Inner<M> {
     async fn upkeep(&self, applied: Option<u64>) -> Result<(), Error> {
         if let Some(heal) = self.log.healing().filter(|heal| applied >= Some(*heal)) {
             self.log.healed().await.map_err(Error::io("note that the log is whole again"))?;

@@ -6,14 +6,16 @@ mod faults;
 mod keys;
 mod storage;
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io,
+    path::Path,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    time::Duration,
+};
 
-use super::{Disk, Machine, RealDisk};
+use super::{Disk, RealDisk, StateMachine};
 
 /// A state machine that stores `key=value` entries and adds every entry to its digest.
 #[derive(Default)]
@@ -27,7 +29,7 @@ pub(super) struct Ledger {
 /// An entry that only the newer release can read.
 pub(super) const NEWER: &str = "newer=1";
 
-impl Machine for Ledger {
+impl StateMachine for Ledger {
     type Response = String;
 
     const FORMAT: u16 = 3;

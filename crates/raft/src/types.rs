@@ -1,11 +1,12 @@
 //! openraft's types with the choices of this log. They are private to this room.
 
-use std::any::Any;
-use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    any::Any,
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+};
 
-use openraft::impls::leader_id_std;
-use openraft::vote::RaftLeaderId;
+use openraft::{impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A server's id in the log, drawn at random when its directory is created and never used again.

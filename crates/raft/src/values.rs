@@ -1,18 +1,17 @@
 //! The configuration and the status of a node, as plain values.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use openraft::SnapshotPolicy;
 use serde::{Deserialize, Serialize};
 
-use super::disk::{Disk, RealDisk};
-use super::key_file::KeyFile;
-use super::log::{FsyncTimes, SEGMENT_BYTES};
-use super::types::NodeId;
-use super::{ENTRY_BYTES_MAX, Error};
+use super::{
+    ENTRY_BYTES_MAX, Error,
+    disk::{Disk, RealDisk},
+    key_file::KeyFile,
+    log::{FsyncTimes, SEGMENT_BYTES},
+    types::NodeId,
+};
 
 /// Most bytes of proposals under way at once; further proposals wait. This limits the memory that
 /// proposals use when the disk is slow.
@@ -235,7 +234,7 @@ pub enum ReadError {
 pub struct Digest {
     /// The index of the entry.
     pub index: u64,
-    /// The result of [`Machine::digest`](super::Machine::digest) after the entry.
+    /// The result of [`StateMachine::digest`](super::Machine::digest) after the entry.
     pub digest: u64,
 }
 

@@ -78,7 +78,7 @@ use leader_tasks::presence::NodePages;
 use model::{CommitId, text};
 use password_file::PasswordFile;
 use pki::{KeyFiles, TrustAnchors};
-use raft::{Node, TlsDial};
+use raft::{RaftNode, TlsDial};
 use sops::Keyring;
 use state::{Command, MAIN_SOURCE};
 use supervisor::CriticalTasks;
@@ -214,7 +214,8 @@ impl Server {
         let (machine, views) = state_machine::StateMachine::new();
         let dial = keyring.servers();
         let raft_config = raft_config(dir, config, advertised(config, api_address));
-        let node = Node::start(raft_config, machine, Arc::new(TlsDial { config: dial })).await?;
+        let node =
+            RaftNode::start(raft_config, machine, Arc::new(TlsDial { config: dial })).await?;
         let store = Store::new(node.clone(), views, keyring.agents(), settings.subscribe());
 
         let mirror = open_mirror(dir, &config.source, remote.await??).await?;

@@ -7,7 +7,6 @@ use std::{
 };
 
 use model::fnv1a;
-use raft::Machine;
 use state::{Entry, LOG_VERSION, Outcome, Refusal, SnapshotObject, State, Unreadable, View};
 use tokio::sync::watch;
 
@@ -36,7 +35,7 @@ impl StateMachine {
     }
 }
 
-impl Machine for StateMachine {
+impl raft::StateMachine for StateMachine {
     type Response = Vec<Outcome>;
 
     const FORMAT: u16 = LOG_VERSION;
@@ -101,6 +100,7 @@ fn decode<'scope>(
 #[cfg(test)]
 mod tests {
     use model::{Object, RequestId, Timestamp};
+    use raft::StateMachine as _;
     use serde_json::json;
     use state::{Command, Expect, Op, Part};
 

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use model::{RequestId, Revision};
-use raft::{FORMAT_MIN, Member, Node, NodeId, ProposeError, ReadError, Role};
+use raft::{FORMAT_MIN, Member, NodeId, ProposeError, RaftNode, ReadError, Role};
 use rustls::ClientConfig;
 use state::{Command, Draft, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, Refusal, View};
 use tokio::sync::watch;
@@ -24,7 +24,7 @@ const SHOWN_SECONDS_MAX: u64 = 10;
 /// Proposes to the log and reads Views; cheap to clone.
 #[derive(Clone)]
 pub struct Store {
-    node: Node<StateMachine>,
+    node: RaftNode<StateMachine>,
     views: watch::Receiver<View>,
     /// The TLS settings for requests to other servers.
     tls: watch::Receiver<Arc<ClientConfig>>,
@@ -33,7 +33,7 @@ pub struct Store {
 
 impl Store {
     pub(super) fn new(
-        node: Node<StateMachine>,
+        node: RaftNode<StateMachine>,
         views: watch::Receiver<View>,
         tls: watch::Receiver<Arc<ClientConfig>>,
         settings: watch::Receiver<Arc<ActiveSettings>>,
@@ -88,7 +88,7 @@ impl Store {
     }
 
     /// The log itself.
-    pub(super) fn node(&self) -> &Node<StateMachine> {
+    pub(super) fn node(&self) -> &RaftNode<StateMachine> {
         &self.node
     }
 

@@ -1,22 +1,24 @@
 //! Several nodes over TCP, each in a runtime of its own, so that a test can kill it.
 
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{path::Path, sync::Arc, time::Duration};
 
 use tempfile::TempDir;
-use tokio::net::TcpListener;
-use tokio::runtime::Runtime;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    net::TcpListener,
+    runtime::Runtime,
+    time::{Instant, timeout},
+};
 
-use super::super::{Config, Disk, Machine, Node, ProposeError, RealDisk, Role, TcpDial};
-use super::Ledger;
+use super::{
+    super::{Config, Disk, ProposeError, RaftNode, RealDisk, Role, StateMachine, TcpDial},
+    Ledger,
+};
 
 /// Longest wait for anything in a test, on two busy cores.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) struct Server {
-    pub(super) node: Node<Ledger>,
+    pub(super) node: RaftNode<Ledger>,
     pub(super) address: String,
     runtime: Option<Runtime>,
 }
@@ -59,7 +61,7 @@ impl Server {
         change(&mut config);
         let (start, serve) = (config.clone(), runtime.handle().clone());
         let started = runtime.spawn(async move {
-            let node = Node::start(start, machine, Arc::new(TcpDial)).await.unwrap();
+            let node = RaftNode::start(start, machine, Arc::new(TcpDial)).await.unwrap();
             let listener = TcpListener::from_std(listener).unwrap();
             let serving = node.clone();
             serve.spawn(async move {

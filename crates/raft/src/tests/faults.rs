@@ -1,16 +1,18 @@
 //! Disks that are full, broken, or damaged.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tokio::time::timeout;
 
-use super::super::record::Record;
-use super::super::{Error, Node, ProposeError, Role, TcpDial};
-use super::cluster::{PATIENCE, Server, config, dirs, same, three};
-use super::{FailingDisk, Ledger, NEWER};
+use super::{
+    super::{Error, ProposeError, RaftNode, Role, TcpDial, record::Record},
+    FailingDisk, Ledger, NEWER,
+    cluster::{PATIENCE, Server, config, dirs, same, three},
+};
 
 async fn alone(dir: &Path, disk: &Arc<FailingDisk>) -> Server {
     let disk = disk.clone();
@@ -182,7 +184,7 @@ async fn a_damaged_lone_server_says_what_to_do() {
     server.node.shutdown().await.unwrap();
     drop(server);
     damage(dir.path(), 5);
-    let start = Node::start(config(dir.path(), "host:1"), Ledger::default(), Arc::new(TcpDial));
+    let start = RaftNode::start(config(dir.path(), "host:1"), Ledger::default(), Arc::new(TcpDial));
     let Err(Error::Damaged { what, hint }) = start.await else { panic!("it went on") };
     assert!(what.contains("segment 1 is damaged at byte"), "{what}");
     assert!(hint.contains("backup"), "{hint}");

@@ -1,17 +1,15 @@
 //! What is on the disk is encrypted, whatever the key was and whoever wrote it.
 
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{path::Path, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::super::keys::Keys;
-use super::super::log::Log;
-use super::super::{Config, Error, Node, TcpDial};
-use super::Ledger;
-use super::cluster::{PATIENCE, Server, config, dirs, join, same};
-use super::storage::{open_with, write_sample};
+use super::{
+    super::{Config, Error, RaftNode, TcpDial, keys::Keys, log::Log},
+    Ledger,
+    cluster::{PATIENCE, Server, config, dirs, join, same},
+    storage::{open_with, write_sample},
+};
 
 /// A value that stands out among the bytes of a file.
 const SECRET: &str = "swordfish-swordfish";
@@ -127,7 +125,7 @@ async fn a_log_without_its_key_is_refused_and_stays_whole() {
         }
         for accept_loss in [false, true] {
             let config = Config { accept_loss, ..config(dir.path(), "127.0.0.1:1") };
-            let start = Node::start(config, Ledger::default(), Arc::new(TcpDial)).await;
+            let start = RaftNode::start(config, Ledger::default(), Arc::new(TcpDial)).await;
             let why = start.err().unwrap();
             assert!(matches!(why, Error::Key { .. }), "{why}");
             assert!(why.to_string().contains("nothing was changed"), "{why}");

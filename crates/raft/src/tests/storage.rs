@@ -1,26 +1,33 @@
 //! The log alone: openraft's own test suite, and the content of a reopened log after every kind of
 //! damage.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
-use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::testing::log::{StoreBuilder, Suite};
-use openraft::type_config::TypeConfigExt;
-use openraft::{BasicNode, EntryPayload, RaftLogReader, StorageError};
+use openraft::{
+    BasicNode, EntryPayload, RaftLogReader, StorageError,
+    storage::{IOFlushed, RaftLogStorage},
+    testing::log::{StoreBuilder, Suite},
+    type_config::TypeConfigExt,
+};
 use tempfile::TempDir;
 
-use super::super::keys::Keys;
-use super::super::log::{Log, Options};
-use super::super::machine::Driver;
-use super::super::record::Record;
-use super::super::snapshot::Snapshots;
-use super::super::types::{
-    Command, Entry, LogId, Members, SnapshotMeta, StoredMembers, Types, Vote,
+use super::{
+    super::{
+        Config, Error, RealDisk, StateMachine,
+        keys::Keys,
+        log::{Log, Options},
+        record::Record,
+        salvage,
+        snapshot::Snapshots,
+        state_machine::Driver,
+        types::{Command, Entry, LogId, Members, SnapshotMeta, StoredMembers, Types, Vote},
+    },
+    Ledger,
 };
-use super::super::{Config, Error, Machine, RealDisk, salvage};
-use super::Ledger;
 
 /// Small, so that tests get many segments.
 const SEGMENT_BYTES: u64 = 4096;

@@ -9,7 +9,7 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 use config::ServerConfig;
 use controllers::Timing;
 use model::RequestId;
-use raft::{Node, TcpDial};
+use raft::{RaftNode, TcpDial};
 use state::View;
 
 use crate::{Error, clock, raft_config, state_machine::StateMachine};
@@ -49,7 +49,7 @@ pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error>
     let open = async |config: &ServerConfig| {
         let (machine, views) = StateMachine::new();
         let config = raft_config(dir, config, crate::advertised(config, config.listen));
-        let node = Node::start(config, machine, Arc::new(TcpDial)).await?;
+        let node = RaftNode::start(config, machine, Arc::new(TcpDial)).await?;
         Ok::<_, raft::Error>((node, views))
     };
     match open(&strict).await {
@@ -98,7 +98,7 @@ async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(),
     let raft_config =
         raft::Config { dir: new, keep_entries: 0, ..raft_config(dir, config, address) };
     let (machine, _views) = StateMachine::of(state);
-    let node = Node::start(raft_config, machine, Arc::new(TcpDial)).await?;
+    let node = RaftNode::start(raft_config, machine, Arc::new(TcpDial)).await?;
     node.init_single().await?;
     // A snapshot needs an entry that it covers.
     node.read_barrier().await.map_err(|error| Error::Config(format!("the new log: {error}")))?;
@@ -159,15 +159,15 @@ mod tests {
     async fn start(
         dir: &Path,
         accept_loss: bool,
-    ) -> Result<(Node<StateMachine>, watch::Receiver<View>), raft::Error> {
+    ) -> Result<(RaftNode<StateMachine>, watch::Receiver<View>), raft::Error> {
         let (machine, views) = StateMachine::new();
         let config = ServerConfig { accept_loss, ..config() };
         let config = raft_config(dir, &config, config.listen);
-        let node = Node::start(config, machine, Arc::new(TcpDial)).await?;
+        let node = RaftNode::start(config, machine, Arc::new(TcpDial)).await?;
         Ok((node, views))
     }
 
-    async fn propose(node: &Node<StateMachine>, command: Command) {
+    async fn propose(node: &RaftNode<StateMachine>, command: Command) {
         let entry = Entry::new(RequestId(rand::random()), NOW, vec![command]);
         let outcomes = node.propose(serde_json::to_vec(&entry).unwrap()).await.unwrap();
         assert!(matches!(outcomes[..], [Outcome::Done(_)]), "{outcomes:?}");

@@ -79,7 +79,7 @@ pub(crate) struct Services {
     pub(crate) store: Store,
     pub(crate) http: Front,
     pub(crate) agents: Dispatch,
-    pub(crate) servers: raft::Node<StateMachine>,
+    pub(crate) servers: raft::RaftNode<StateMachine>,
     pub(crate) keys: watch::Receiver<Arc<Keys>>,
     pub(crate) latecomers: Latecomers,
 }

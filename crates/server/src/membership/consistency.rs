@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use raft::{Divergence, Member, Node};
+use raft::{Divergence, Member, RaftNode};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -15,7 +15,7 @@ const EVERY: Duration = Duration::from_secs(30);
 /// Compares this server's State with the States of the others, until `stop` or until this server
 /// must stop serving; sends the reason in that case.
 pub(crate) async fn run(
-    node: Node<StateMachine>,
+    node: RaftNode<StateMachine>,
     tell: watch::Sender<Option<String>>,
     stop: CancellationToken,
 ) {

@@ -1,24 +1,31 @@
 //! The state machine behind openraft's interface: applies groups of entries, builds and installs
 //! snapshots.
 
-use std::collections::VecDeque;
-use std::io;
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::{
+    collections::VecDeque,
+    io,
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
 
 use futures_util::{Stream, StreamExt};
-use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::{
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
+};
 use tokio::sync::watch;
 
-use super::disk::is_full;
-use super::mutex::lock;
-use super::snapshot::Snapshots;
-use super::types::{
-    Answer, LogId, Payload, Snapshot, SnapshotBytes, SnapshotMeta, StoredMembers, Types, term_of,
+use super::{
+    SNAPSHOT_BYTES_MAX, StateMachine,
+    disk::is_full,
+    mutex::lock,
+    snapshot::Snapshots,
+    types::{
+        Answer, LogId, Payload, Snapshot, SnapshotBytes, SnapshotMeta, StoredMembers, Types,
+        term_of,
+    },
+    values::Digest,
 };
-use super::values::Digest;
-use super::{Machine, SNAPSHOT_BYTES_MAX};
 
 /// Most entries that are applied before a view is published; a proposer waits for its whole group.
 const GROUP_ENTRIES_MAX: usize = 256;
@@ -58,7 +65,7 @@ pub(super) struct Driver<M> {
     refusal: Refusal,
 }
 
-impl<M: Machine> Driver<M> {
+impl<M: StateMachine> Driver<M> {
     /// Restores the machine from the newest snapshot.
     pub(super) fn new(
         machine: M,
@@ -116,7 +123,7 @@ impl<M: Machine> Driver<M> {
     }
 }
 
-impl<M: Machine> RaftStateMachine<Types> for Driver<M> {
+impl<M: StateMachine> RaftStateMachine<Types> for Driver<M> {
     type SnapshotData = SnapshotBytes;
     type SnapshotBuilder = Builder;
 
