@@ -16,9 +16,9 @@ use prometheus::{
     proto::{self, Bucket, LabelPair, MetricFamily},
 };
 use report::{
-    LogFacts, Sample,
+    LogFacts, Sample, compat_metrics,
     metrics::{Metric, MetricType},
-    names, samples,
+    samples,
 };
 
 use super::{Api, Failure};
@@ -148,12 +148,12 @@ async fn of_server(State(api): State<Api>) -> Result<impl IntoResponse, Failure>
 
 /// `GET /metrics/flux`: a path of its own, so that scraping `/metrics` gives no series twice.
 async fn flux(State(api): State<Api>) -> Result<impl IntoResponse, Failure> {
-    response(text(&Registry::new(), &names::flux(&api.view())))
+    response(text(&Registry::new(), &compat_metrics::flux(&api.view())))
 }
 
 /// `GET /metrics/argocd`
 async fn argocd(State(api): State<Api>) -> Result<impl IntoResponse, Failure> {
-    response(text(&Registry::new(), &names::argocd(&api.view())))
+    response(text(&Registry::new(), &compat_metrics::argocd(&api.view())))
 }
 
 /// The metrics that servers export.

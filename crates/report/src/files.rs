@@ -24,7 +24,7 @@ use state::{Change, MAIN_SOURCE, View};
 use super::{
     cluster::{ConditionSummary, KindCount, NodeSummary, lasting_node_summary, moment, nodes_of},
     drawing::cluster_svg,
-    page,
+    readme,
     runs::{failed_runs, is_of_job, is_quiet, staying_pods_of},
 };
 
@@ -242,8 +242,8 @@ pub fn status_branch(view: &View, since: Revision) -> StatusFiles {
         }
     }
     if whole || !files.is_empty() {
-        files.insert("README.md".to_owned(), Some(printable(&page::readme(view)).into_bytes()));
-        files.insert(page::DRAWING.to_owned(), Some(cluster_svg(view).into_bytes()));
+        files.insert("README.md".to_owned(), Some(printable(&readme::readme(view)).into_bytes()));
+        files.insert(readme::DRAWING.to_owned(), Some(cluster_svg(view).into_bytes()));
     }
     StatusFiles { whole, files }
 }

@@ -9,13 +9,13 @@
 //! rebalance`, and what is open in the cluster ([`security()`]). `api`, `server::export` and `cli`
 //! call this crate. Never here: Git, the metrics registry, clocks, and a Secret's data.
 
-pub mod amounts;
 mod branches;
 mod burst;
 mod claims;
 mod cluster;
+mod commit_message;
+pub mod compat_metrics;
 mod connection;
-mod diary;
 mod diff;
 mod drawing;
 mod events;
@@ -24,12 +24,12 @@ mod history;
 mod keys;
 pub mod kubelet;
 pub mod metrics;
-pub mod names;
 mod node_report;
-mod notice;
+mod notification;
 mod overview;
-mod page;
 mod plan_text;
+pub mod quantities;
+mod readme;
 mod rebalance;
 mod rollbacks;
 mod runs;
@@ -49,8 +49,8 @@ pub use cluster::{
     ClusterStatus, CommitSummary, ConditionSummary, FreezeSummary, KindCount, LogFacts, Member,
     NodeSummary, SourceSummary, losses_tolerated, status,
 };
+pub use commit_message::{note, status_commit_message};
 pub use connection::{Target, why_connection};
-pub use diary::{note, status_commit_message};
 pub use diff::{
     FieldChange, HookLine, ObjectChange, ObjectLine, PlacedPods, PlanReport, UnplacedPods, diff,
     difference, hooks,
@@ -65,7 +65,7 @@ pub use health::{Health, of_status as own_health, pod_state, pods_of};
 pub use history::{CommitLine, history, state_word};
 pub use keys::{KeysReport, ReplacementReport, keys_text};
 pub use node_report::{NodePod, NodeReport, node_report};
-pub use notice::{NoticeRequest, notice, notice_id};
+pub use notification::{NoticeRequest, notice, notice_id};
 pub use overview::{Overview, overview};
 pub use plan_text::{NOTE_BYTES_MAX, is_note_of, plan_note, plan_text, unmergeable};
 pub use rebalance::{MoveLine, ObstacleLine, RebalanceReport};

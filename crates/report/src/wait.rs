@@ -10,7 +10,7 @@ use state::View;
 
 use super::{
     cluster::{running_of, short},
-    diary::reason_beside,
+    commit_message::reason_beside,
     history::state_word,
     unhealthy::{HealthLine, unhealthy},
 };

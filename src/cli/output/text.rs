@@ -6,7 +6,7 @@ use crate::{
     model::{MAIN_SOURCE, Problem, text::count_of},
     report::{
         ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts, Member, MoveLine,
-        ObstacleLine, RebalanceReport, SecurityLine, WaitOutcome, WaitReport, WhyStep, amounts,
+        ObstacleLine, RebalanceReport, SecurityLine, WaitOutcome, WaitReport, WhyStep, quantities,
         state_word,
     },
 };
@@ -191,8 +191,8 @@ fn node(node: &crate::report::NodeSummary) -> Vec<String> {
         node.name.clone(),
         node.pods_leave_in_seconds.map_or(state.clone(), leave),
         node.pods.to_string(),
-        of(amounts::cores, node.requested_cpu_milli, node.allocatable_cpu_milli),
-        of(amounts::bytes, node.requested_memory_bytes, node.allocatable_memory_bytes),
+        of(quantities::cores, node.requested_cpu_milli, node.allocatable_cpu_milli),
+        of(quantities::bytes, node.requested_memory_bytes, node.allocatable_memory_bytes),
     ]
 }
 

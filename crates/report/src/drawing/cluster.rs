@@ -11,9 +11,9 @@ use super::{
     tone_of, tone_of_commit,
 };
 use crate::{
-    amounts,
     cluster::{lasting_node_summary, newest_commit, running, short},
     history::{CommitLine, history, state_word},
+    quantities,
     unhealthy::workloads,
 };
 
@@ -162,10 +162,14 @@ fn draw_nodes(view: &View, (x, y): Point, canvas: &mut Canvas) -> usize {
         let cpu = (node.requested_cpu_milli, node.allocatable_cpu_milli);
         let memory = (node.requested_memory_bytes, node.allocatable_memory_bytes);
         let amounts = [
-            (cpu, format!("CPU {} of {}", amounts::cores(cpu.0), amounts::cores(cpu.1))),
+            (cpu, format!("CPU {} of {}", quantities::cores(cpu.0), quantities::cores(cpu.1))),
             (
                 memory,
-                format!("memory {} of {}", amounts::bytes(memory.0), amounts::bytes(memory.1)),
+                format!(
+                    "memory {} of {}",
+                    quantities::bytes(memory.0),
+                    quantities::bytes(memory.1)
+                ),
             ),
         ];
         for (at, (amount, text)) in amounts.into_iter().enumerate() {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::{
     kinds::CommitState,
-    report::{ClusterStatus, CommitLine, HealthLine, TreeReport, amounts, state_word},
+    report::{ClusterStatus, CommitLine, HealthLine, TreeReport, quantities, state_word},
 };
 
 /// The kinds that run pods, in the list of workloads.
@@ -202,8 +202,8 @@ pub(super) fn of_nodes(status: &ClusterStatus) -> Vec<Line> {
                 node.name.clone(),
                 state,
                 node.pods.to_string(),
-                of(amounts::cores, node.requested_cpu_milli, node.allocatable_cpu_milli),
-                of(amounts::bytes, node.requested_memory_bytes, node.allocatable_memory_bytes),
+                of(quantities::cores, node.requested_cpu_milli, node.allocatable_cpu_milli),
+                of(quantities::bytes, node.requested_memory_bytes, node.allocatable_memory_bytes),
                 node.network.clone().unwrap_or_default(),
             ],
             settled: node.ready && node.schedulable && node.pressure.is_empty(),

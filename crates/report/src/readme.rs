@@ -9,11 +9,11 @@ use model::{GroupKind, Object};
 use state::{MAIN_SOURCE, View};
 
 use super::{
-    amounts,
     cluster::{lasting_node_summary, newest_commit, nodes_of, running, short},
-    diary::reason_beside,
+    commit_message::reason_beside,
     files::{has_file, service_line},
     history::{history, state_word},
+    quantities,
     unhealthy::{HealthLine, unhealthy, workloads},
 };
 
@@ -137,13 +137,13 @@ fn node_row(view: &View, node: &Node) -> Vec<String> {
     };
     let cpu = format!(
         "{} of {}",
-        amounts::cores(line.requested_cpu_milli),
-        amounts::cores(line.allocatable_cpu_milli)
+        quantities::cores(line.requested_cpu_milli),
+        quantities::cores(line.allocatable_cpu_milli)
     );
     let memory = format!(
         "{} of {}",
-        amounts::bytes(line.requested_memory_bytes),
-        amounts::bytes(line.allocatable_memory_bytes)
+        quantities::bytes(line.requested_memory_bytes),
+        quantities::bytes(line.allocatable_memory_bytes)
     );
     let state = [vec![state.to_owned()], line.pressure].concat().join(", ");
     vec![line.name, state, line.pods.to_string(), cpu, memory]
