@@ -428,7 +428,7 @@ fn an_agent_whose_background_task_panics_exits() {
     w.agents(&[1]);
     w.stop_agent(1);
     let dir = w.agent_dir(1);
-    for task in ["agent::session::run", "agent::driver::Driver"] {
+    for task in ["agent::session::run", "agent::pod_workers::Driver"] {
         let failpoint = format!("MAINSTAY_FAILPOINT=panic:{task}");
         let agent = [env!("CARGO_BIN_EXE_mainstay"), "agent", "--dir", dir.to_str().unwrap()];
         let command = [&["timeout", "120", "env", &failpoint], &agent[..]].concat();

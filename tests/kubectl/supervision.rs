@@ -12,7 +12,11 @@ fn a_server_whose_background_task_panics_exits() {
     });
     world.stop(0);
     let kubeconfig = world.servers[0].kubeconfig();
-    for task in ["server::driver::run", "server::signer::run", "log-flush"] {
+    for task in [
+        "server::leader_tasks::controller_manager::run",
+        "server::certificates::signer::run",
+        "log-flush",
+    ] {
         let mut server = Command::new("timeout");
         server.arg(DEADLINE.as_secs().to_string()).arg(env!("CARGO_BIN_EXE_mainstay"));
         server.args(["server", "--dir"]).arg(kubeconfig.parent().unwrap());

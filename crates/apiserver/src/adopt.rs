@@ -18,7 +18,7 @@ use state::{MAIN_SOURCE, View};
 
 use super::{
     Api, CommitFailure, Failure, Peer, WriteRequest,
-    talk::{default_namespace, find},
+    cli_routes::{default_namespace, find},
 };
 
 /// Fields of a Service's spec that the cluster fills when no user sets them.

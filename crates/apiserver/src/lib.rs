@@ -18,7 +18,7 @@
 //! | `/openapi/v2` `/openapi/v3` | users with the right | the OpenAPI documents of all resources |
 //! | `/.well-known/openid-configuration` `/openid/v1/jwks` | users with the right | the keys that verify tokens ([`tokens`]) |
 //! | `/metrics` | users with the right | Prometheus text |
-//! | `/mainstay/v1/…` | users with a rule for the path | the data for `mainstay <verb>` ([`talk`]) |
+//! | `/mainstay/v1/…` | users with a rule for the path | the data for `mainstay <verb>` ([`cli_routes`]) |
 //! | `/mainstay/v1/changes` | users with a rule for the path | an event after each change ([`changes`]) |
 //! | `/mainstay/v1/terminal` | users who may run commands in the pod | a program's screen ([`terminal`]) |
 //! | `/ui/` | everybody | the files of the web page ([`ui`]) |
@@ -36,6 +36,7 @@ mod authn;
 mod authz;
 mod caller;
 mod changes;
+pub mod cli_routes;
 mod codec;
 mod conversion;
 mod discovery;
@@ -57,7 +58,6 @@ mod request;
 mod resources;
 mod reviews;
 mod streams;
-pub mod talk;
 mod terminal;
 mod tokens;
 mod top;
@@ -93,6 +93,7 @@ pub use aggregation::{
 };
 pub use audit::{Audit, AuditLevel, AuditSettings, Deed};
 pub use caller::{Peer, User};
+pub use cli_routes::RollbackRequest;
 pub use failure::{Cause, Details, Failure};
 pub use foreign::is_foreign;
 pub use freeze::{FreezeReport, FreezeRequest};
@@ -103,7 +104,6 @@ pub use model::CommitFailure;
 pub use request::{RequestInfo, ResourceInfo};
 pub use resources::{Draft, NO_KEY, WriteRequest, Writes};
 pub use streams::connect_to_service;
-pub use talk::RollbackRequest;
 pub use top::usage;
 
 use kinds::ExtensionServer;
@@ -188,7 +188,7 @@ pub trait Backend: WebhookCaller + 'static {
     fn rollback(
         &self,
         request: RollbackRequest,
-    ) -> BoxFuture<'_, Result<talk::RollbackReport, Failure>>;
+    ) -> BoxFuture<'_, Result<cli_routes::RollbackReport, Failure>>;
 
     /// Brings a revision into the desired branch: fast-forward if possible, otherwise by a merge
     /// whose author is `who`. Returns the newest commit of the branch.
@@ -332,7 +332,7 @@ pub struct Routers {
 }
 
 fn tls(api: Api) -> Front {
-    let closed = talk::routes().merge(freeze::routes()).merge(adopt::routes());
+    let closed = cli_routes::routes().merge(freeze::routes()).merge(adopt::routes());
     let closed = closed.merge(terminal::routes());
     let closed = closed.merge(metrics::routes());
     let open = Router::new()
@@ -343,7 +343,7 @@ fn tls(api: Api) -> Front {
         .route("/readyz", get(health::ready))
         .route("/readyz/{check}", get(health::one))
         .route("/version", get(health::version))
-        .route("/hooks/git", post(talk::hook));
+        .route("/hooks/git", post(cli_routes::hook));
     let known = Router::new()
         .route("/", get(discovery::paths))
         .route("/api", get(discovery::core))

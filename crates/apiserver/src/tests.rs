@@ -300,10 +300,12 @@ impl Backend for Fake {
     fn rollback(
         &self,
         request: crate::RollbackRequest,
-    ) -> BoxFuture<'_, Result<crate::talk::RollbackReport, Failure>> {
+    ) -> BoxFuture<'_, Result<crate::cli_routes::RollbackReport, Failure>> {
         self.note(format!("rollback {:?} by {}", request.revision, request.user));
-        async { Ok(crate::talk::RollbackReport { commit: SECOND.into(), ..Default::default() }) }
-            .boxed()
+        async {
+            Ok(crate::cli_routes::RollbackReport { commit: SECOND.into(), ..Default::default() })
+        }
+        .boxed()
     }
     fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<crate::Draft, CommitFailure>> {
         self.note(format!("draft of {}", request.key));
@@ -552,7 +554,7 @@ async fn a_log_comes_from_a_pod_that_stays() {
     let backend = Fake::new(&cluster);
     let path = "/mainstay/v1/logs?object=deployment/web&namespace=shop";
     let answer = routers(backend).tls.oneshot(request("GET", path, Some(admin()))).await.unwrap();
-    assert_eq!(answer.headers()[super::talk::POD_HEADER], "web-1-1");
+    assert_eq!(answer.headers()[super::cli_routes::POD_HEADER], "web-1-1");
 }
 
 #[tokio::test]
@@ -563,7 +565,7 @@ async fn a_log_comes_from_a_ready_pod_of_the_deployment() {
     let path = "/mainstay/v1/logs?object=deployment/web&namespace=shop&follow=true&tailLines=5";
     let response =
         routers(backend.clone()).tls.oneshot(request("GET", path, Some(admin()))).await.unwrap();
-    assert_eq!(response.headers()[super::talk::POD_HEADER], "web-1-0");
+    assert_eq!(response.headers()[super::cli_routes::POD_HEADER], "web-1-0");
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
     assert_eq!(&body[..], b"one\ntwo\n");
     let request = backend.requests.lock().unwrap()[0].clone();

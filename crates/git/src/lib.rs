@@ -13,7 +13,7 @@
 //! in any program.
 //!
 //! There is one bare mirror and no work tree, so links, submodules, hooks and filters have no
-//! effect. (The exception is the work tree of a person, which [`Desk`] reads in that person's
+//! effect. (The exception is the work tree of a person, which [`Worktree`] reads in that person's
 //! process.) This room never decides the meaning of a file. It never starts a process except `gpg`
 //! (for OpenPGP signatures, when keys for them are configured). It changes the desired branch only
 //! in [`Mirror::deliver`], [`Mirror::promote`], [`Mirror::approve`] and [`Mirror::begin`].
@@ -29,7 +29,6 @@ mod begin;
 mod branches;
 mod commit;
 mod copy;
-mod desk;
 mod diff;
 pub mod embedded;
 mod error;
@@ -55,11 +54,11 @@ mod tree;
 mod upstream;
 mod verify;
 pub mod watch;
+mod worktree;
 
 pub use bases::{BASE_BYTES_MAX, Bases};
 pub use branches::{Merged, TIPS_MAX};
 pub use commit::{Commit, HISTORY_COMMITS_MAX, Message, Person};
-pub use desk::Desk;
 pub use diff::{Change, Diff, patch};
 pub use error::{Error, Result};
 pub use folders::{FolderId, Listing};
@@ -76,6 +75,7 @@ pub use tree::{
     Files, Limits, PATH_BYTES_MAX, TREE_DEPTH_MAX,
 };
 pub use verify::{Keys, SIGNED_COMMITS_MAX, SigningKey, public_key};
+pub use worktree::Worktree;
 
 /// The ref that holds mainstay's notes on desired commits (`git log --show-notes=mainstay`).
 pub const NOTES_REFERENCE: &str = "refs/notes/mainstay";

@@ -8,7 +8,7 @@ use std::{
 
 use apiserver::{
     Check, CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest,
-    talk::RollbackReport, webhooks::WebhookCaller,
+    cli_routes::RollbackReport, webhooks::WebhookCaller,
 };
 use axum::{
     body::{Body, Bytes},

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use apiserver::{CommitFailure, RollbackRequest, talk::RollbackReport};
+use apiserver::{CommitFailure, RollbackRequest, cli_routes::RollbackReport};
 use controllers::delivery::{
     failure, rollback,
     rollback::{RevertError, Rollback},

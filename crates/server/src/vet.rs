@@ -2,7 +2,7 @@
 
 use config::NetworkConfig;
 use controllers::delivery::{intake, intake::admit, vet};
-use git::{Bases, Desk};
+use git::{Bases, Worktree};
 use kinds::GitSourceSpec;
 use leader::problems_of;
 use model::{CommitId, Object, Problem, RequestId, Timestamp};
@@ -31,7 +31,7 @@ pub struct Judgement {
 /// Checks a commit as a new cluster would that follows the folder `root` and already has these
 /// `namespaces`.
 pub fn judge(
-    desk: &Desk,
+    desk: &Worktree,
     commit: &CommitId,
     root: &str,
     namespaces: &[String],

@@ -21,7 +21,7 @@ use rand::Rng;
 
 use super::{
     defect::Defect,
-    happening::Happening,
+    event::Happening,
     machine::{Behaviour, Ending},
     node::{End, Node, Wants},
     world::World,

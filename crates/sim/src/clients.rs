@@ -10,7 +10,7 @@ use state::{Change, Command, Expect, Op, Outcome, Part, Refusal, View};
 
 use super::{
     defect::Defect,
-    happening::{Happening, Request},
+    event::{Happening, Request},
     history::{Answer, Content, Deed},
     world::World,
 };

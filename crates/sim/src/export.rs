@@ -4,9 +4,7 @@ use leader::PublishWork;
 use model::Timestamp;
 use state::Command;
 
-use super::{
-    defect::Defect, happening::Happening, leadership::Push, repository::LOST, world::World,
-};
+use super::{defect::Defect, event::Happening, leadership::Push, repository::LOST, world::World};
 
 impl World {
     /// Schedules the next work on the branches of the repository.

@@ -11,7 +11,7 @@ use state::{ClusterConfig, Command, Draft, Entry, Outcome, View};
 use super::{
     chat::Chat,
     defect::Defect,
-    happening::{Happening, Repeat},
+    event::{Happening, Repeat},
     leadership::{FollowedSource, Leadership},
     log::NotLeader,
     world::World,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::RequestId;
 use state::State;
 
-use super::{clients::Client, happening::Happening, log::Disk, world::World};
+use super::{clients::Client, event::Happening, log::Disk, world::World};
 
 /// The time that an election takes after the loss of a leader.
 const ELECTION: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use model::{CommitId, Key};
 use state::{Command, MAIN_SOURCE, View};
 
 use super::{
-    happening::Happening,
+    event::Happening,
     leadership::{FollowedSource, SourceWork},
     repository::UNREACHABLE,
     world::World,

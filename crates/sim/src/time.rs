@@ -2,7 +2,7 @@
 
 use model::{Timestamp, session::ToServer};
 
-use super::{happening::Happening, world::World};
+use super::{event::Happening, world::World};
 
 impl World {
     /// Runs all events up to a certain time.

@@ -13,7 +13,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use render::FileResult;
 
 use super::{
-    chat::Chat, clients::Client, coverage::Coverage, defect::Defect, happening::Happening,
+    chat::Chat, clients::Client, coverage::Coverage, defect::Defect, event::Happening,
     history::History, leadership::Leadership, log::Log, machine::Behaviour, node::Node,
     outages::Outages, repository::Repository, story::Story,
 };

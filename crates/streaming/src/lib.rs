@@ -15,9 +15,9 @@
 pub mod channels;
 pub mod log;
 pub mod multiplex;
+mod options;
 mod resize;
 pub mod spdy;
-mod words;
 
+pub use options::{Command, CommandError, StreamEnd};
 pub use resize::{Size, Sizes};
-pub use words::{Command, CommandError, StreamEnd};

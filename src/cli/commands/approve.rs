@@ -1,7 +1,7 @@
 //! `mainstay approve [<commit>]`
 
 use crate::{
-    apiserver::talk::RollbackReport,
+    apiserver::cli_routes::RollbackReport,
     cli::{
         Common, Error,
         client::{Client, quoted},

@@ -1,7 +1,7 @@
 //! `mainstay check`
 
 use crate::{
-    apiserver::talk::CheckLine,
+    apiserver::cli_routes::CheckLine,
     cli::{Common, Error, client::Client, output, output::text},
     report::SecurityLine,
 };

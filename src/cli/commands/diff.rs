@@ -9,7 +9,7 @@ use crate::{
         daemon::machine,
         output,
     },
-    git::{Desk, Person},
+    git::{Person, Worktree},
     model::{CommitId, text::count_of},
     report::{ClusterStatus, PlanReport, plan_text},
 };
@@ -74,7 +74,8 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
 
 fn find(verb: &Verb, running: Option<&CommitId>) -> Result<ChangeSource, Error> {
     let dir = verb.files.as_path();
-    let around = if verb.alone { None } else { Desk::around(dir).map_err(|e| wrong(dir, &e))? };
+    let around =
+        if verb.alone { None } else { Worktree::around(dir).map_err(|e| wrong(dir, &e))? };
     let desk = match (around, &verb.revision) {
         (Some(desk), _) => desk,
         (None, Some(revision)) => return Ok(ChangeSource::There(revision.clone())),
@@ -95,7 +96,7 @@ fn find(verb: &Verb, running: Option<&CommitId>) -> Result<ChangeSource, Error> 
 
 /// The folder by itself, without history.
 fn whole(dir: &Path) -> Result<ChangeSource, Error> {
-    let desk = Desk::alone(dir).map_err(|e| wrong(dir, &e))?;
+    let desk = Worktree::alone(dir).map_err(|e| wrong(dir, &e))?;
     let new = desk.draft(&nobody()).map_err(|e| wrong(dir, &e))?;
     let pack = desk.pack(None, &new).map_err(|e| wrong(dir, &e))?;
     Ok(ChangeSource::Here { old: None, new, pack })
@@ -105,7 +106,7 @@ fn wrong(dir: &Path, error: &crate::git::Error) -> Error {
     Error::yours(format!("{}: {error}", dir.display()))
 }
 
-fn stranger(desk: &Desk, dir: &Path, running: Option<&CommitId>) -> Error {
+fn stranger(desk: &Worktree, dir: &Path, running: Option<&CommitId>) -> Error {
     let folder = desk.files().unwrap_or(dir).display().to_string();
     let running = running.map_or("?", CommitId::short);
     Error::yours(format!("the cluster runs commit {running}, which is not in {folder}")).hint(

@@ -4,7 +4,7 @@ use http_body_util::BodyExt;
 use hyper::Method;
 
 use crate::{
-    apiserver::talk::POD_HEADER,
+    apiserver::cli_routes::POD_HEADER,
     cli::{
         Common, Error,
         client::{Client, quoted},

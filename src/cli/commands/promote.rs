@@ -1,7 +1,7 @@
 //! `mainstay promote <branch>`
 
 use crate::{
-    apiserver::talk::RollbackReport,
+    apiserver::cli_routes::RollbackReport,
     cli::{
         Common, Error,
         client::{Client, quoted},

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cli::{Error, Format, daemon::machine, output, output::text},
-    git::{self, Desk, Person},
+    git::{self, Person, Worktree},
     model::{CommitId, Problem, text::count_of},
     server::{self, Judgement},
 };
@@ -68,23 +68,23 @@ fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
 ///
 /// Files that Git ignores are not part of a commit. A folder that Git ignores itself (the output of
 /// a build) is checked by itself, without the repository.
-fn drafted(dir: &Path) -> git::Result<(Desk, CommitId, String)> {
+fn drafted(dir: &Path) -> git::Result<(Worktree, CommitId, String)> {
     let (top, folder) = repository(dir);
     let nobody = Person { name: "you".into(), email: "you@localhost".into(), at: machine::now() };
-    let around = Desk::around(&top).ok().flatten();
+    let around = Worktree::around(&top).ok().flatten();
     let around = match around {
         Some(desk) if desk.ignores(&folder) => None,
         // Git may refuse the repository: it belongs to another user, or a merge is not finished.
         Some(desk) => desk.draft(&nobody).ok().map(|commit| (desk, commit)),
         None => {
-            let desk = Desk::alone(&top)?;
+            let desk = Worktree::alone(&top)?;
             Some((desk.draft(&nobody)?, desk)).map(|(commit, desk)| (desk, commit))
         }
     };
     if let Some((desk, commit)) = around {
         return Ok((desk, commit, folder));
     }
-    let desk = Desk::alone(dir)?;
+    let desk = Worktree::alone(dir)?;
     let commit = desk.draft(&nobody)?;
     Ok((desk, commit, String::new()))
 }

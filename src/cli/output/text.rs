@@ -2,7 +2,7 @@
 //! prints.
 
 use crate::{
-    apiserver::talk::CheckLine,
+    apiserver::cli_routes::CheckLine,
     model::{MAIN_SOURCE, Problem, text::count_of},
     report::{
         ClaimLine, ClusterStatus, CommitLine, EventLine, HealthLine, LogFacts, Member, MoveLine,

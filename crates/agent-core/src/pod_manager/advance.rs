@@ -11,7 +11,7 @@ use model::{
 
 use super::{
     Effect, GRACE_AFTER_HOOK, LAST_LINES_BYTES_MAX, LAST_LINES_MAX, Pods, RETRY_MAX, STARTS_MAX,
-    failures, record::Pod, words::is_start,
+    events::is_start, failures, record::Pod,
 };
 use crate::{
     Assignment, PodState, Step,

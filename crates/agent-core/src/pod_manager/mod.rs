@@ -9,9 +9,9 @@
 mod admit;
 mod advance;
 mod clock;
+mod events;
 mod find;
 mod record;
-mod words;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -28,12 +28,12 @@ use k8s_openapi::api::{
 };
 
 pub use self::{
+    events::{Effect, Event, Settings},
     find::{Location, Missing, PodTarget},
-    words::{Effect, Event, Settings},
 };
 use model::{Key, Objects, Timestamp, fencing::FENCE_SECONDS};
 
-use self::{record::Pod, words::is_start};
+use self::{events::is_start, record::Pod};
 use super::runtime::{Error, FoundImage, MachinePod};
 use crate::{
     Step,

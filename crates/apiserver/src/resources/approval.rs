@@ -6,7 +6,9 @@ use model::{Object, Timestamp};
 use serde_json::{Value, json};
 use state::Part;
 
-use super::{Ask, answer::Shape, body, books, options::WriteOptions, patching, warning, write};
+use super::{
+    Ask, answer::Shape, body, managed_fields, options::WriteOptions, patching, warning, write,
+};
 use crate::{
     Api, Failure,
     patch::{Patch, Schema},
@@ -26,7 +28,9 @@ pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     let mut wanted = |live: &Object| {
         let schema = Schema::of(&ask.info, &ask.api_version);
         let mut sent = match &patch {
-            Some((Patch::Apply(applied), _)) => books::apply(api, ask, Some(live), applied)?,
+            Some((Patch::Apply(applied), _)) => {
+                managed_fields::apply(api, ask, Some(live), applied)?
+            }
             Some((patch, _)) => patching::apply(schema, patch, &live.value())?,
             None => body::decode(&ask.headers, &ask.body, &ask.info.kind)?,
         };

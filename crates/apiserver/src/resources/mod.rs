@@ -15,7 +15,7 @@
 //! | admission | [`mod@write`]: on the value before it is decoded, on the object after it is validated |
 //! | request bodies | [`body::decode`]: bytes and media type to a JSON value |
 //! | patches | [`patching`]: applies a patch to a live value |
-//! | field ownership | [`books`]: managedFields, before an object is stored |
+//! | field ownership | [`managed_fields`]: managedFields, before an object is stored |
 //! | tables | [`kinds::table`]: columns and cells of a kind |
 //! | streams | [`streams::serve`], before a body is read |
 //! | tokens | [`token::create`]; [`tokens`](super::tokens) decides the content of a token |
@@ -30,7 +30,6 @@
 mod answer;
 mod approval;
 pub(crate) mod body;
-mod books;
 mod budget;
 mod commit;
 mod component;
@@ -39,6 +38,7 @@ mod delete;
 mod error_paths;
 mod fields;
 mod list;
+mod managed_fields;
 mod options;
 mod patching;
 mod propose;

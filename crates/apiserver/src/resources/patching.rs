@@ -3,7 +3,7 @@
 use kinds::{FieldError, PatchForm, Reason, Strictness};
 use serde_json::Value;
 
-use super::{Ask, books};
+use super::{Ask, managed_fields};
 use crate::{
     Failure,
     patch::{self, Patch, PatchError, Schema},
@@ -22,7 +22,7 @@ pub(super) fn read(ask: &Ask, strictness: Strictness) -> Result<(Patch, Vec<Fiel
     if matches!(patch, Patch::Strategic(_)) && !forms.contains(&PatchForm::Strategic) {
         return Err(failure(PatchError::NotStrategic));
     }
-    books::check(ask)?;
+    managed_fields::check(ask)?;
     match (strictness, &patch) {
         (Strictness::Strict, Patch::Apply(_)) if !problems.is_empty() => {
             let why = problems.join(", ");

@@ -6,7 +6,9 @@ use model::Object;
 use serde_json::Value;
 use state::Part;
 
-use super::{Ask, answer::Shape, body, books, options::WriteOptions, patching, warning, write};
+use super::{
+    Ask, answer::Shape, body, managed_fields, options::WriteOptions, patching, warning, write,
+};
 use crate::{
     Api, Failure,
     patch::{Patch, Schema},
@@ -30,7 +32,7 @@ pub(super) async fn serve(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     };
     let mut wanted = |live: &Object| {
         let mut sent = match &patch {
-            Some(Patch::Apply(applied)) => books::apply(api, ask, Some(live), applied)?,
+            Some(Patch::Apply(applied)) => managed_fields::apply(api, ask, Some(live), applied)?,
             Some(patch) => {
                 let schema = Schema::of(&ask.info, &ask.api_version);
                 patching::apply(schema, patch, &ask.shown(live))?

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 use state::{Command, Expect, Op, Part, View};
 
 use super::{
-    Ask,
-    answer::{self, Shape},
-    approval, body, books, budget, conversion,
+    Ask, answer,
+    answer::Shape,
+    approval, body, budget, conversion,
     delete::{DeleteOptions, behind_git},
+    managed_fields,
     options::WriteOptions,
     patching, propose, read, running, token, warning, write, write_path,
 };
@@ -174,7 +175,7 @@ async fn rescale(api: &Api, ask: &Ask) -> Result<Response, Failure> {
             return Err(negative(&ask.resource.name, replicas));
         }
         match is_apply(ask) {
-            true => books::apply(api, ask, Some(live), &applied(ask, &scale)),
+            true => managed_fields::apply(api, ask, Some(live), &applied(ask, &scale)),
             false => Ok(replaced(ask, live, &scale, replicas)),
         }
     };

@@ -8,14 +8,8 @@ use serde_json::Value;
 use state::{Expect, Op, Part, View};
 
 use super::{
-    Ask,
-    answer::Shape,
-    body, books, commit, conversion,
-    error_paths::ErrorPaths,
-    options::{self, WriteOptions},
-    patching,
-    propose::{self, WriteResult},
-    warning, write_path,
+    Ask, answer::Shape, body, commit, conversion, error_paths::ErrorPaths, managed_fields, options,
+    options::WriteOptions, patching, propose, propose::WriteResult, warning, write_path,
 };
 use crate::{
     Api, Failure,
@@ -98,8 +92,8 @@ async fn created(
         commit::check_sealable(api, ask, &key)?;
     }
     let made = view.kinds().create(&admitted.object);
-    let kept = books::after(api, ask, None, &admitted.object, &made);
-    let object = books::with(&admitted.object, kept)?;
+    let kept = managed_fields::after(api, ask, None, &admitted.object, &made);
+    let object = managed_fields::with(&admitted.object, kept)?;
     let object = match path {
         write_path::WritePath::Git if !options.dry_run => {
             commit::create(api, ask, sent, &object).await?
@@ -378,7 +372,7 @@ pub(super) async fn patched(api: &Api, ask: &Ask, part: Part) -> Result<Response
     }
     let mut replace = |live: &Object| {
         let mut value = match &patch {
-            Patch::Apply(applied) => books::apply(api, ask, Some(live), applied)?,
+            Patch::Apply(applied) => managed_fields::apply(api, ask, Some(live), applied)?,
             patch => {
                 let schema = Schema::of(&ask.info, &ask.api_version);
                 patching::apply(schema, patch, &ask.shown(live))?
@@ -410,7 +404,7 @@ async fn applied_anew(
 ) -> Result<Response, Failure> {
     authz::demand(&api.view(), &ask.user, "create", &ask.resource)?;
     takes_new(ask)?;
-    let mut value = books::apply(api, ask, None, applied)?;
+    let mut value = managed_fields::apply(api, ask, None, applied)?;
     fits_path(ask, &mut value)?;
     if let Some(uid) = value["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
         let why = format!(
@@ -581,7 +575,7 @@ fn whole(api: &Api, ask: &Ask, live: &Object, next: &Object) -> Result<Object, F
     if let Some(error) = own_path.filter(|_| ask.resource.subresource.is_empty()) {
         return Err(not_admitted(&ask.info, &live.key().name, vec![error]));
     }
-    books::with(next, books::after(api, ask, Some(live), next, next))
+    managed_fields::with(next, managed_fields::after(api, ask, Some(live), next, next))
 }
 
 /// The operation that stores a new version. For a sealed object, only the fields that programs keep
@@ -618,8 +612,8 @@ fn status(
     // A write of the status may also change labels and annotations, which State stores separately.
     let next = view.kinds().update_status(live, new).map_err(refused)?;
     view.kinds().judge(Some(live), &next).map_err(refused)?;
-    let kept = books::after(api, ask, Some(live), new, &next);
-    let next = books::with(&next, kept)?;
+    let kept = managed_fields::after(api, ask, Some(live), new, &next);
+    let next = managed_fields::with(&next, kept)?;
     let (before, after) = (live.value(), next.value());
     let mut ops = Vec::new();
     let differs = |field: &str| before["metadata"][field] != after["metadata"][field];

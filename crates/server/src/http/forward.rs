@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use apiserver::{
-    CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, talk::RollbackReport,
+    CommitFailure, Draft, Failure, Peer, RollbackRequest, WriteRequest, cli_routes::RollbackReport,
 };
 use axum::{
     Extension, Json, Router,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apiserver::{CommitFailure, Draft, RollbackRequest, WriteRequest, talk::RollbackReport};
+use apiserver::{CommitFailure, Draft, RollbackRequest, WriteRequest, cli_routes::RollbackReport};
 use axum::http::StatusCode;
 use model::CommitId;
 use pki::{AskError, AskLimits};

@@ -10,9 +10,9 @@ use clap::Command;
 use clap_complete::aot::{self, Generator, Shell};
 use serde_json::Value;
 
-use super::{dev::Endpoints, generate::reference};
+use super::dev::Endpoints;
 use crate::{
-    apiserver::talk::{CheckLine, RollbackReport},
+    apiserver::cli_routes::{CheckLine, RollbackReport},
     cli::{Error, output},
     config::{AgentConfig, ServerConfig},
     kinds, report,

@@ -24,13 +24,13 @@ const MEMORY_PRIORITY: i32 = 1000;
 const MESSAGE: &str = "Working tree\n";
 
 /// A person's working tree.
-pub struct Desk {
+pub struct Worktree {
     repo: Repository,
     /// Holds Git's files for a folder that is not in a repository.
     _beside: Option<TempDir>,
 }
 
-impl Desk {
+impl Worktree {
     /// Finds the repository that contains a folder; `None` when the folder is not in one.
     pub fn around(dir: &Path) -> Result<Option<Self>> {
         match Repository::discover(dir) {
