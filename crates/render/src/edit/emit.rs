@@ -132,8 +132,18 @@ fn plain(text: &str) -> String {
         && !unsafe_parts
         && !text.chars().all(number)
         && !TAKEN.contains(&text.to_ascii_lowercase().as_str())
-        && yaml::documents(text.as_bytes()).is_ok_and(|read| read == [Value::from(text)]);
+        && (is_word(text) || parses_as_itself(text));
     if is_plain { text.to_owned() } else { quoted(text) }
+}
+
+/// Whether a text cannot be a number or a date. Most keys are such words, and starting the parser
+/// for each would take a fifth of the time of a large write.
+fn is_word(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.parse::<f64>().is_err()
+}
+
+fn parses_as_itself(text: &str) -> bool {
+    yaml::documents(text.as_bytes()).is_ok_and(|read| read == [Value::from(text)])
 }
 
 /// Whether a text is easier to read on separate lines, and has the same meaning there.
@@ -154,4 +164,20 @@ pub(super) fn literal(text: &str, indent: usize) -> String {
         line => format!("\n{:indent$}{line}", ""),
     };
     text.lines().map(line).fold(head.to_owned(), |whole, line| whole + &line)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn an_unquoted_text_parses_as_itself(
+            text in "(?i)(inf|infinity|nan|null|true|e|[a-z])[-_./:@+=%$ a-z0-9]{0,6}",
+        ) {
+            prop_assert!(plain(&text) != text || parses_as_itself(&text));
+        }
+    }
 }
