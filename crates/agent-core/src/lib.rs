@@ -3,11 +3,13 @@
 //! In: the pods that a node should run ([`Assignment`], made from the objects that a server sent),
 //! their state on the node ([`PodState`]), and the time. Out: the next step of each pod
 //! ([`next_step`]), its status ([`status()`]), and the text of every file that the agent writes.
-//! The agent's loop calls this room, which never touches Docker, a socket, a file or a clock.
+//! [`node_manager`] is the state machine of the agent's main loop. This crate never touches Docker,
+//! a socket, a file or a clock.
 
 pub mod desired;
 pub mod fencing;
 pub mod network;
+pub mod node_manager;
 pub mod node_status;
 pub mod pod;
 pub mod pod_manager;

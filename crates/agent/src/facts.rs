@@ -7,8 +7,6 @@ use bollard::Docker;
 use k8s_openapi::api::core::v1::{ContainerImage, NodeSystemInfo};
 use model::NodeName;
 
-use super::clock;
-
 /// Most images that a node reports, the largest first (50, as in Kubernetes).
 const IMAGES_MAX: usize = 50;
 
@@ -81,9 +79,4 @@ fn system_info(engine: &str) -> NodeSystemInfo {
         system_uuid: read("/sys/class/dmi/id/product_uuid").trim().to_owned(),
         ..NodeSystemInfo::default()
     }
-}
-
-/// The start time of the agent, for the Ready condition.
-pub fn started() -> k8s_openapi::jiff::Timestamp {
-    clock::now().to_time().0
 }

@@ -31,7 +31,7 @@ use serde::Deserialize;
 use tokio::{net::TcpStream, sync::watch, time::timeout};
 
 use self::files::FenceFiles;
-use super::{Options, clock, pod_workers::PodsHandle, runtime::docker::DockerRuntime};
+use super::{clock, options::Options, pod_workers::PodsHandle, runtime::docker::DockerRuntime};
 
 /// The path at which an agent answers as a witness.
 const PATH: &str = "/witness";
@@ -116,19 +116,19 @@ impl Fencing {
     }
 
     /// Notes the cluster of the connected server.
-    pub(super) fn greet(&self, cluster: &str) {
+    pub(super) fn set_cluster(&self, cluster: &str) {
         self.change(|fence| fence.greet(cluster));
     }
 
     /// Notes the leader's answer to a heartbeat.
-    pub(super) async fn hear(&self, heartbeat: Timestamp, roster: Option<Roster>) {
+    pub(super) async fn renew(&self, heartbeat: Timestamp, roster: Option<Roster>) {
         self.change(|fence| fence.hear(heartbeat, roster, clock::both()));
         self.pass_lease().await;
     }
 
     /// Notes a lease, and returns its acknowledgement.
     pub(super) async fn accept(&self, lease: Lease) -> LeaseAck {
-        self.hear(lease.heartbeat, lease.roster).await;
+        self.renew(lease.heartbeat, lease.roster).await;
         LeaseAck { token: lease.token, roster: self.lock().files.stored_roster() }
     }
 
@@ -181,7 +181,7 @@ async fn collect(poll: &mut Poll, tls: &Arc<ClientConfig>) {
     let mut answers = stream::iter(std::mem::take(&mut poll.witnesses))
         .map(|witness: Witness| {
             let tls = tls.clone();
-            async move { (ask(tls, &witness, serial).await, witness.name) }
+            async move { (query_witness(tls, &witness, serial).await, witness.name) }
         })
         .buffer_unordered(QUESTIONS_MAX);
     while !poll.is_won()
@@ -199,7 +199,7 @@ fn count(poll: &mut Poll, witness: &NodeName, answer: Result<Testimony, WitnessE
 }
 
 /// Asks one witness, which must show a certificate for its name.
-async fn ask(
+async fn query_witness(
     tls: Arc<ClientConfig>,
     witness: &Witness,
     serial: Revision,

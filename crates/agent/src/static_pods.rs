@@ -1,20 +1,48 @@
-//! Reads the pods that the node runs by itself from a folder.
+//! Reads the manifests of static pods from a directory.
 
-use std::{collections::BTreeMap, fs, io, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use agent_core::pod::static_pod;
 use model::{NodeName, Object, text};
 
-/// The pods of a folder, and the problems in its files, each with the file's path. A folder that
-/// does not exist has no pods.
-pub(super) fn read(folder: &Path, node: &NodeName) -> (Vec<Object>, Vec<String>) {
-    let mut files = match fs::read_dir(folder) {
+/// The directory with the manifests of a node's static pods.
+pub(crate) struct StaticPodFiles {
+    directory: PathBuf,
+    node: NodeName,
+    /// The problems in the files, as last logged.
+    problems: Vec<String>,
+}
+
+impl StaticPodFiles {
+    pub(crate) fn new(directory: PathBuf, node: NodeName) -> Self {
+        Self { directory, node, problems: Vec::new() }
+    }
+
+    /// Reads the pods, and logs the problems in their files if these have changed.
+    pub(crate) fn read(&mut self) -> Vec<Object> {
+        let (pods, problems) = read(&self.directory, &self.node);
+        if problems != self.problems {
+            problems.iter().for_each(|problem| tracing::warn!(event = "static pod", problem));
+            self.problems = problems;
+        }
+        pods
+    }
+}
+
+/// The pods of a directory, and the problems in its files, each with the file's path. A directory
+/// that does not exist has no pods.
+fn read(directory: &Path, node: &NodeName) -> (Vec<Object>, Vec<String>) {
+    let mut files = match fs::read_dir(directory) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect::<Vec<_>>(),
         Err(e) if e.kind() == io::ErrorKind::NotFound => return (vec![], vec![]),
-        Err(e) => return (vec![], vec![format!("{}: {e}", folder.display())]),
+        Err(e) => return (vec![], vec![format!("{}: {e}", directory.display())]),
     };
     files.sort();
-    let is_manifest = |path: &&std::path::PathBuf| {
+    let is_manifest = |path: &&PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let known = ["yaml", "yml", "json"].iter().any(|end| name.ends_with(&format!(".{end}")));
         known && !name.starts_with('.')

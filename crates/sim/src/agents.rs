@@ -48,16 +48,16 @@ impl World {
         self.count += 1;
         let (id, uptime) = (self.count, self.clocks().uptime);
         let view = self.view().filter(|view| view.config().is_some());
-        let is_cut = self.is_cut(name);
+        let (is_cut, clock) = (self.is_cut(name), self.clock_of(name));
         let Some(node) = self.nodes.get_mut(name) else { return };
-        let (cut, hello) = (is_cut || node.deaf, node.hello());
+        let (cut, hello) = (is_cut || node.deaf, node.hello(clock));
         let Some(agent) = node.agent.as_mut().filter(|a| a.epoch == epoch) else { return };
         if agent.session.is_some() {
             return;
         }
         let leading = self.leading.as_mut().filter(|_| !cut);
         let (Some(view), Some(mut hello), Some(leading)) = (view, hello, leading) else {
-            let pause = node.close();
+            let pause = node.close(clock);
             self.schedule(self.now + pause, Happening::Dial { node: name.clone(), epoch });
             return;
         };
@@ -78,12 +78,13 @@ impl World {
 
     /// Closes the agent's end of a session; the agent then dials again.
     pub(super) fn agent_closes(&mut self, name: &NodeName, session: u64) {
+        let clock = self.clock_of(name);
         let Some(node) = self.nodes.get_mut(name) else { return };
         let Some(agent) = node.agent.as_ref().filter(|a| a.session == Some(session)) else {
             return;
         };
         let epoch = agent.epoch;
-        let pause = node.close();
+        let pause = node.close(clock);
         self.schedule(self.now + pause, Happening::Dial { node: name.clone(), epoch });
     }
 
@@ -131,7 +132,7 @@ impl World {
         if is_cut || node.deaf || !listens {
             return;
         }
-        let wants = node.hear(message, clock);
+        let wants = node.receive(message, clock);
         self.carry(name, wants);
     }
 
@@ -299,7 +300,7 @@ impl World {
         let Some(node) = self.nodes.get(name) else { return };
         let Some(agent) = &node.agent else { return };
         let (epoch, boot, hangs) = (agent.epoch, node.machine.boot, node.machine.hangs);
-        let session = agent.reporting();
+        let session = agent.session;
         for effect in wants.effects {
             let took = if hangs { CALL_MAX } else { Duration::ZERO };
             let took = took + self.duration_of(&effect);

@@ -69,7 +69,7 @@ impl World {
     pub(super) fn poll_witnesses(&mut self, name: &NodeName) {
         let (uptime, clock) = (self.clocks().uptime, self.clock_of(name));
         let agent = self.nodes.get_mut(name).and_then(|node| node.agent.as_mut());
-        let poll = agent.and_then(|agent| agent.fence.begin_poll(&agent.known, uptime));
+        let poll = agent.and_then(|agent| agent.fence.begin_poll(agent.manager.desired(), uptime));
         let Some(mut poll) = poll else { return };
         for witness in std::mem::take(&mut poll.witnesses) {
             let agent = self.nodes.get(&witness.name).and_then(|node| node.agent.as_ref());

@@ -1,4 +1,7 @@
 //! One node: its machine, its agent, and the agent's session with the leader.
+//!
+//! The agent's decisions are those of the real agent, [`NodeManager`] and [`Pods`]. This file
+//! performs their effects on the simulated machine.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -9,18 +12,15 @@ use std::{
 use agent_core::{
     DesiredState, MachineFacts, NodeFacts,
     fencing::{Fence, FenceRecord, LEASE, Poll},
-    network::ipam::PodRange,
+    node_manager::{self, NodeConfig, NodeManager, ProxyStatus},
     pod::files::PodDns,
     pod_manager::{Effect, Event, Pods, Settings},
 };
-use k8s_openapi::{
-    api::core::v1::{Node as CoreNode, NodeStatus, NodeSystemInfo, Pod},
-    apimachinery::pkg::apis::meta::v1::Time,
-};
+use k8s_openapi::api::core::v1::NodeSystemInfo;
 use model::{
-    Clocks, Key, Labels, NodeName, Object, Revision, Timestamp,
+    Clocks, Labels, NodeName, Revision, Timestamp,
     fencing::{LeaseAck, Roster},
-    session::{Hello, ObservedPod, ToAgent, ToServer},
+    session::{Hello, ToAgent, ToServer},
 };
 
 use super::{machine::Machine, world::START};
@@ -77,21 +77,14 @@ pub(super) struct Agent {
     pub(super) epoch: u64,
     pods: Pods,
     pub(super) fence: Fence,
-    pub(super) known: DesiredState,
-    range: Option<PodRange>,
-    latest: BTreeMap<String, ObservedPod>,
+    pub(super) manager: NodeManager,
+    /// The generation that the Service proxy was last given.
+    proxy_generation: Option<Revision>,
     /// The number of the open session.
     pub(super) session: Option<u64>,
-    /// Whether the connected server has sent a message.
-    open: bool,
-    /// Whether the connected server has the report of the earlier cluster's survivors.
-    brought: bool,
     pub(super) pause: Duration,
     /// Whether the agent watches the container runtime.
     pub(super) watches: bool,
-    started: Timestamp,
-    /// The folders of claims in the last report.
-    folders: Vec<String>,
     /// The time of the next tick.
     pub(super) tick_at: Option<Timestamp>,
 }
@@ -164,123 +157,153 @@ impl Node {
             self.record.roster = None;
         }
         let uptime = self.clocks(now).uptime;
+        let config = NodeConfig {
+            facts: self.facts.clone(),
+            version: "sim".to_owned(),
+            labels: self.labels.clone(),
+            servers: Vec::new(),
+            cluster_domain: "cluster.local".to_owned(),
+            volumes: self.machine.storage.report(),
+            why_unlimited: None,
+            ingress: None,
+        };
         self.agent = Some(Agent {
             fence: Fence::new(self.name.clone(), LEASE, self.record.clone(), uptime),
             epoch: self.epoch,
             pods,
-            known: self.disk.clone(),
-            range: None,
-            latest: BTreeMap::new(),
+            manager: NodeManager::new(config, now),
+            proxy_generation: None,
             session: None,
-            open: false,
-            brought: false,
             pause: DIAL_PAUSE.0,
             watches: false,
-            started: now,
-            folders: self.machine.storage.report(),
             tick_at: None,
         });
         let mut wants = Wants { effects: effects.into(), ..Wants::default() };
         self.pass_lease(now, &mut wants);
         if self.disk != DesiredState::default() {
-            self.act(now, &mut wants);
+            let cached = Box::new(self.disk.clone());
+            self.dispatch(node_manager::Event::CacheLoaded(cached), now, &mut wants);
         }
         wants
     }
 
     /// The first message of a session.
-    pub(super) fn hello(&self) -> Option<Hello> {
-        let agent = self.agent.as_ref()?;
-        let since = agent.started;
-        let mut labels = self.labels.clone();
-        labels.extend(self.facts.labels());
-        Some(Hello {
-            node: self.name.clone(),
-            version: "sim".to_owned(),
-            generation: agent.known.generation,
-            cluster: agent.known.cluster().to_owned(),
-            pod_range: self.pod_range().unwrap_or_default(),
-            reads_leases: !self.is_old,
-            labels,
-            status: self.status(since),
-        })
-    }
-
-    fn status(&self, since: Timestamp) -> Box<NodeStatus> {
-        let Time(since) = since.to_time();
-        Box::new(self.facts.status(Vec::new(), self.machine.storage.report(), since))
-    }
-
-    /// Reports the folders of claims on the machine, if they have changed.
-    fn report_folders(&mut self, wants: &mut Wants) {
-        let Some(agent) = &mut self.agent else { return };
-        let folders = self.machine.storage.report();
-        if agent.folders != folders {
-            agent.folders = folders;
-            let since = agent.started;
-            wants.reports.push(ToServer::Node(self.status(since)));
-        }
+    pub(super) fn hello(&self, now: Timestamp) -> Option<Hello> {
+        Some(Hello { reads_leases: !self.is_old, ..self.agent.as_ref()?.manager.hello(now) })
     }
 
     /// Ends the session; returns the pause until the next attempt.
-    pub(super) fn close(&mut self) -> Duration {
+    pub(super) fn close(&mut self, now: Timestamp) -> Duration {
         let Some(agent) = &mut self.agent else { return DIAL_PAUSE.0 };
         agent.session = None;
-        if agent.open {
+        if agent.manager.is_connected() {
             agent.pause = DIAL_PAUSE.0;
         }
-        (agent.open, agent.brought) = (false, false);
-        agent.known.drop_coming();
+        let effects = agent.manager.apply(node_manager::Event::SessionClosed, now);
+        assert!(effects.is_empty(), "the end of a session has effects: {effects:?}");
         let pause = agent.pause;
         agent.pause = (pause * 2).min(DIAL_PAUSE.1);
         pause
     }
 
-    /// Processes a message of a server.
-    pub(super) fn hear(&mut self, message: ToAgent, now: Timestamp) -> Wants {
+    /// Processes a message of a server. The first one opens the session.
+    pub(super) fn receive(&mut self, message: ToAgent, now: Timestamp) -> Wants {
         let mut wants = Wants::default();
-        let Some(agent) = &mut self.agent else { return wants };
-        if !agent.open {
-            agent.open = true;
-            self.report_all(&mut wants);
+        if self.agent.as_ref().is_some_and(|agent| !agent.manager.is_connected()) {
+            self.dispatch(node_manager::Event::SessionOpened, now, &mut wants);
         }
-        let Some(agent) = &mut self.agent else { return wants };
-        let was_elsewhere = agent.known.is_elsewhere();
-        match message {
-            ToAgent::Welcome(welcome) => {
-                agent.fence.greet(&welcome.cluster);
-                self.record.roster = agent.fence.roster().cloned();
-                wants.save |= agent.known.greet(welcome);
-            }
-            ToAgent::Desired(desired) => match agent.known.take(desired) {
-                Ok(true) => {
-                    wants.save = true;
-                    wants.programs = Some(agent.known.generation);
-                    self.machine.storage.follow(&agent.known.objects, now);
-                    self.act(now, &mut wants);
-                    // Earlier reports about survivors concerned pods that the new cluster did not
-                    // know.
-                    if was_elsewhere {
-                        self.report_all(&mut wants);
-                    }
-                }
-                Ok(false) => {}
-                Err(error) => {
-                    let text =
-                        format!("{}: a leader of now says something old: {error}", self.name);
-                    wants.broken = Some(text);
-                }
-            },
-            ToAgent::Heard(at) => self.renew(at, None, now, &mut wants),
-            ToAgent::Lease(lease) => {
-                self.renew(lease.heartbeat, lease.roster, now, &mut wants);
-                let roster = self.record.roster.as_ref().map(|roster| roster.serial);
-                wants.reports.push(ToServer::LeaseAck(LeaseAck { token: lease.token, roster }));
-            }
-            ToAgent::Goodbye(_) => {}
-        }
-        self.bring(&mut wants);
+        self.dispatch(node_manager::Event::Message(Box::new(message)), now, &mut wants);
+        self.flush(now, wants)
+    }
+
+    /// Notes that the Service proxy has programmed a generation.
+    pub(super) fn programmed(&mut self, generation: Revision, now: Timestamp) -> Wants {
+        let mut wants = Wants::default();
+        let status = ProxyStatus { programmed: Some(generation), ..ProxyStatus::default() };
+        self.dispatch(node_manager::Event::Proxy { status, repaired: Vec::new() }, now, &mut wants);
+        self.flush(now, wants)
+    }
+
+    /// Ends one turn of the agent's loop. A simulated session has no queue that could be full.
+    fn flush(&mut self, now: Timestamp, mut wants: Wants) -> Wants {
+        self.dispatch(node_manager::Event::Flush { is_queue_empty: true }, now, &mut wants);
         wants
+    }
+
+    /// Applies an event to the node manager, then the results of its effects.
+    fn dispatch(&mut self, event: node_manager::Event, now: Timestamp, wants: &mut Wants) {
+        use node_manager::Event::{Flush, SessionOpened};
+        let Some(agent) = &mut self.agent else { return };
+        let drops_pods = self.is_silent && matches!(event, SessionOpened | Flush { .. });
+        let mut results = Vec::new();
+        for effect in agent.manager.apply(event, now) {
+            if !(drops_pods && matches!(effect, node_manager::Effect::Send(ToServer::Pods(_)))) {
+                results.extend(self.perform(effect, now, wants));
+            }
+        }
+        for result in results {
+            self.dispatch(result, now, wants);
+        }
+    }
+
+    /// Performs an effect of the node manager; returns its result, if it has one.
+    fn perform(
+        &mut self,
+        effect: node_manager::Effect,
+        now: Timestamp,
+        wants: &mut Wants,
+    ) -> Option<node_manager::Event> {
+        use node_manager::Effect as E;
+        let agent = self.agent.as_mut()?;
+        match effect {
+            E::Send(report) => wants.reports.push(report),
+            E::SetCluster(cluster) => {
+                agent.fence.greet(&cluster);
+                self.record.roster = agent.fence.roster().cloned();
+            }
+            E::RenewLease(at) => self.renew(at, None, now, wants),
+            E::AcceptLease(lease) => {
+                self.renew(lease.heartbeat, lease.roster, now, wants);
+                let roster = self.record.roster.as_ref().map(|roster| roster.serial);
+                let ack = LeaseAck { token: lease.token, roster };
+                return Some(node_manager::Event::LeaseStored(ack));
+            }
+            E::Save { .. } => wants.save = true,
+            E::RejectUpdate(error) => {
+                let text = format!("{}: a leader of now says something old: {error}", self.name);
+                wants.broken = Some(text);
+            }
+            E::SyncVolumes(objects) => {
+                self.machine.storage.follow(&objects, now);
+                return Some(node_manager::Event::VolumesSynced(self.machine.storage.report()));
+            }
+            E::CreateNetwork(ranges) => {
+                let (second_ip, resolv_conf) = (None, String::new());
+                return Some(node_manager::Event::NetworkCreated {
+                    ranges,
+                    second_ip,
+                    resolv_conf,
+                });
+            }
+            E::StartProxy(_) => agent.proxy_generation = None,
+            E::ConfigurePods(settings) => self.apply_into(Event::Settings(settings), now, wants),
+            E::SyncPods(objects) => self.apply_into(Event::Desired(objects), now, wants),
+            E::ProgramNetwork { generation, .. } => {
+                if agent.proxy_generation.replace(generation) != Some(generation) {
+                    wants.programs = Some(generation);
+                }
+            }
+            // Addresses of servers, certificates, DNS and packets of pods are not simulated, and
+            // witnesses read the manager's own desired state.
+            E::SetServers(_)
+            | E::SetRoots(_)
+            | E::PublishDesiredState
+            | E::SyncIngress(_)
+            | E::SetSearchPaths(_)
+            | E::AwaitProgrammed(_)
+            | E::CheckNetwork => {}
+        }
+        None
     }
 
     /// Both clocks of the machine, when its wall clock shows `now`.
@@ -304,7 +327,7 @@ impl Node {
             agent.fence.end_poll(poll, uptime);
         }
         self.pass_lease(now, &mut wants);
-        wants
+        self.flush(now, wants)
     }
 
     /// Stores the fence, and tells the pods when the lease began.
@@ -316,95 +339,36 @@ impl Node {
         }
     }
 
-    fn report_all(&self, wants: &mut Wants) {
-        if self.is_silent {
-            return;
-        }
-        let latest = self.agent.iter().flat_map(|agent| agent.latest.values());
-        let pods: Vec<ObservedPod> = latest.cloned().collect();
-        if !pods.is_empty() {
-            wants.reports.push(ToServer::Pods(pods));
-        }
-    }
-
-    /// Reports the survivors to a server of a new cluster, once the state of each pod is known.
-    fn bring(&mut self, wants: &mut Wants) {
-        let Some(agent) = self.agent.as_mut().filter(|a| a.open && !a.brought) else { return };
-        if let Some(survivors) = agent.known.survivors(&agent.latest) {
-            agent.brought = true;
-            wants.reports.push(ToServer::Survivors(survivors));
-        }
-    }
-
-    /// Passes the desired state to the pods.
-    fn act(&mut self, now: Timestamp, wants: &mut Wants) {
-        self.find_range(now, wants);
-        let Some(agent) = &mut self.agent else { return };
-        let objects = agent.known.with_static_pods(&[]);
-        let uids: BTreeSet<&str> = objects.of_kind::<Pod>(None).map(Object::uid).collect();
-        agent.latest.retain(|uid, seen| !seen.gone || uids.contains(uid.as_str()));
-        let event = Event::Desired(objects);
-        self.apply_into(event, now, wants);
-    }
-
-    fn pod_range(&self) -> Option<String> {
-        let key = Key::of::<CoreNode>("", self.name.as_str());
-        let known = &self.agent.as_ref()?.known;
-        known.objects.get(&key)?.view::<CoreNode>()?.spec.as_ref()?.pod_cidr.clone()
-    }
-
-    fn find_range(&mut self, now: Timestamp, wants: &mut Wants) {
-        let cidr = self.pod_range();
-        let Some(agent) = &mut self.agent else { return };
-        let range = cidr.and_then(|cidr| PodRange::parse(&cidr));
-        if range.is_none() || agent.range == range {
-            return;
-        }
-        agent.range = range;
-        let dns = PodDns {
-            nameserver: range.map(|r| IpAddr::V4(r.gateway())),
-            domain: "cluster.local".to_owned(),
-            host: String::new(),
-        };
-        let settings = Settings { node: self.facts.node.clone(), dns, range };
-        self.apply_into(Event::Settings(Box::new(settings)), now, wants);
-    }
-
     /// Processes an event of the machine.
     pub(super) fn apply(&mut self, event: Event, now: Timestamp) -> Wants {
         let mut wants = Wants::default();
         self.apply_into(event, now, &mut wants);
-        wants
+        self.flush(now, wants)
     }
 
+    /// Applies an event to the pod manager, and passes its reports to the node manager.
     fn apply_into(&mut self, event: Event, now: Timestamp, wants: &mut Wants) {
-        self.report_folders(wants);
+        self.dispatch(node_manager::Event::Volumes(self.machine.storage.report()), now, wants);
         let Some(agent) = &mut self.agent else { return };
         for effect in agent.pods.apply(event, now) {
             match effect {
                 Effect::Report(pod) => {
-                    agent.latest.insert(pod.uid.clone(), pod.clone());
-                    wants.reports.push(ToServer::Pods(vec![pod]));
+                    self.dispatch(node_manager::Event::PodStatus(pod), now, wants)
                 }
-                Effect::Tell(event) => wants.reports.push(ToServer::Events(vec![event])),
+                Effect::Tell(event) => {
+                    self.dispatch(node_manager::Event::PodEvent(event), now, wants)
+                }
                 other => wants.effects.push_back(other),
             }
         }
-        self.bring(wants);
     }
 
     /// The time at which the agent needs the next tick, by a clock that is right.
     pub(super) fn wake(&self) -> Option<Timestamp> {
         let agent = self.agent.as_ref()?;
         let pods = agent.pods.wake().map(|at| Timestamp(at.0.saturating_sub(self.clock_ahead_ms)));
-        pods.into_iter().chain(agent.fence.poll_at(&agent.known).map(|at| START + at)).min()
-    }
-}
-
-impl Agent {
-    /// The session over which the agent sends reports. Without a session, reports are dropped, and
-    /// sent again when one opens.
-    pub(super) fn reporting(&self) -> Option<u64> {
-        self.session.filter(|_| self.open)
+        pods.into_iter()
+            .chain(agent.fence.poll_at(agent.manager.desired()).map(|at| START + at))
+            .min()
     }
 }

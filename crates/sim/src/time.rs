@@ -1,6 +1,6 @@
 //! The passing of time: runs the due events, one after the other.
 
-use model::{Timestamp, session::ToServer};
+use model::Timestamp;
 
 use super::{event::Happening, world::World};
 
@@ -73,13 +73,14 @@ impl World {
                 if let Some(node) = self.nodes.get_mut(&node)
                     && let Some(agent) = node.agent.as_ref().filter(|a| a.epoch == epoch)
                 {
-                    node.disk = agent.known.clone();
+                    node.disk = agent.manager.desired().clone();
                 }
             }
             Happening::Programmed { node, epoch, generation } => {
-                let agent = self.nodes.get(&node).and_then(|n| n.agent.as_ref());
-                if let Some(session) = agent.filter(|a| a.epoch == epoch).and_then(|a| a.session) {
-                    self.send_to_server(&node, session, ToServer::Programmed(generation));
+                let clock = self.clock_of(&node);
+                if let Some(own) = self.nodes.get_mut(&node).filter(|own| own.epoch == epoch) {
+                    let wants = own.programmed(generation, clock);
+                    self.carry(&node, wants);
                 }
             }
             Happening::Call { client } => self.call(client),

@@ -5,6 +5,7 @@ pub mod dns;
 pub mod encryption;
 pub mod ipam;
 pub mod paths;
+pub mod reach;
 pub mod routes;
 pub mod rules;
 pub mod services;

@@ -15,7 +15,7 @@ pub mod iptables;
 pub mod nftables;
 pub mod paths;
 pub mod proxy;
-pub mod reach;
+pub use agent_core::network::reach;
 pub mod routes;
 pub(crate) mod steering;
 pub mod tunnel;

@@ -36,9 +36,9 @@ const REFUSED: &str = "the server refused the session; its log says why";
 
 /// A message from the session to the agent.
 #[derive(Debug)]
-pub enum News {
+pub enum SessionEvent {
     /// A session is open: the agent must report all states again.
-    Open,
+    Opened,
     /// A message from the server.
     Message(Box<ToAgent>),
     /// The session has ended.
@@ -46,12 +46,12 @@ pub enum News {
 }
 
 /// Keeps a session open until `reports` is closed. The agent drops reports while no session is
-/// open, and sends all states at [`News::Open`].
+/// open, and sends all states at [`SessionEvent::Opened`].
 pub async fn run(
     mut tls: watch::Receiver<Arc<ClientConfig>>,
     mut servers: watch::Receiver<Vec<String>>,
     hello: impl Fn() -> Hello,
-    news: mpsc::Sender<News>,
+    events: mpsc::Sender<SessionEvent>,
     mut reports: mpsc::Receiver<ToServer>,
 ) {
     let mut pause = PAUSE.0;
@@ -63,7 +63,7 @@ pub async fn run(
         let Some(address) = next.pop_front() else { return };
         let config = tls.borrow_and_update().clone();
         let mut open = false;
-        let session = session(config, &address, hello(), (&news, &mut reports), &mut open);
+        let session = session(config, &address, hello(), &events, &mut reports, &mut open);
         let ended = tokio::select! {
             ended = session => ended,
             // The server must see the new certificate, and which CAs this node accepts.
@@ -83,7 +83,7 @@ pub async fn run(
                 tracing::info!(event = "no session", server = address, %error);
             }
         }
-        if news.send(News::Closed).await.is_err() {
+        if events.send(SessionEvent::Closed).await.is_err() {
             return;
         }
         // Without a session, reports are discarded here, because the agent would wait for their
@@ -116,7 +116,8 @@ async fn session(
     config: Arc<ClientConfig>,
     address: &str,
     hello: Hello,
-    (news, reports): (&mpsc::Sender<News>, &mut mpsc::Receiver<ToServer>),
+    events: &mpsc::Sender<SessionEvent>,
+    reports: &mut mpsc::Receiver<ToServer>,
     open: &mut bool,
 ) -> Result<Option<String>, SessionEnd> {
     let stream = timeout(DIAL_MAX, pki::dial(config, address))
@@ -125,8 +126,8 @@ async fn session(
         .map_err(io::Error::other)?;
     let (mut reader, mut writer) = tokio::io::split(stream);
     write_frame(&mut writer, &ToServer::Hello(hello)).await?;
-    let (tell, mut messages) = mpsc::channel(1);
-    let listening = listen(&mut reader, tell);
+    let (messages_tx, mut messages) = mpsc::channel(1);
+    let listening = listen(&mut reader, messages_tx);
     let talking = async {
         let mut beat = Instant::now() + HEARTBEAT;
         loop {
@@ -137,10 +138,11 @@ async fn session(
                     Some(message) => {
                         if !std::mem::replace(open, true) {
                             tracing::info!(event = "session", server = address);
-                            news.send(News::Open).await.map_err(|_| SessionEnd::Stopped)?;
+                            let opened = events.send(SessionEvent::Opened).await;
+                            opened.map_err(|_| SessionEnd::Stopped)?;
                         }
-                        let item = News::Message(Box::new(message));
-                        news.send(item).await.map_err(|_| SessionEnd::Stopped)?;
+                        let item = SessionEvent::Message(Box::new(message));
+                        events.send(item).await.map_err(|_| SessionEnd::Stopped)?;
                     }
                     None if *open => return Ok(None),
                     None => return Err(io::Error::other(REFUSED).into()),

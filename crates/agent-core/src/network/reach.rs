@@ -1,11 +1,11 @@
 //! How packets of this node's pods reach the other nodes, in numbers and words.
 //!
-//! Called by `agent::network::proxy`, which finds it out; the agent reports it as a condition of
-//! its Node and in metrics.
+//! `agent::network::proxy` measures it; the agent reports it as a condition of its Node and in
+//! metrics.
 
 use std::net::IpAddr;
 
-use agent_core::network::{encryption::Slot, paths::TUNNEL_PORT, routes::REACHES_DIRECTLY};
+use super::{encryption::Slot, paths::TUNNEL_PORT, routes::REACHES_DIRECTLY};
 
 /// How packets of this node's pods reach the other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

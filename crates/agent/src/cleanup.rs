@@ -1,0 +1,76 @@
+//! Removes everything that an agent has created on its node.
+
+use std::path::Path;
+
+use crate::{
+    command::Netns,
+    network,
+    options::Options,
+    runtime::docker::DockerRuntime,
+    storage::{self, claim_directories::VOLUMES},
+};
+
+/// Whether the data of claims are deleted when a node is cleaned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimData {
+    /// The data stay in the agent's directory, where the node's next cluster finds them.
+    Keep,
+    /// The data are deleted.
+    Delete,
+}
+
+/// Removes everything that this agent made on the node: containers, network, rules, routes, files.
+/// Returns an error for each part that is left.
+pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
+    let mut problems = Vec::new();
+    let socket = options.docker.display().to_string();
+    match DockerRuntime::connect(&socket, options.disk()).await {
+        Ok(machine) => {
+            problems.extend(machine.remove_everything().await);
+            let (docker, bridge) = (machine.docker(), &options.bridge);
+            if let Err(error) = network::remove(&docker, &Netns::own(), bridge).await {
+                problems.push(format!("network {}: {error}", options.bridge));
+            }
+        }
+        Err(error) => problems.push(format!("Docker at {socket}: {error}")),
+    }
+    if let Err(found) = network::proxy::remove_all(&Netns::own()).await {
+        problems.extend(found);
+    }
+    if let Err(error) = options.disk().remove_all() {
+        problems.push(format!("files of pods: {error}"));
+    }
+    problems.extend(remove_directory(&options.memory));
+    let has_data = !options.claim_count().is_ok_and(|count| count == 0);
+    if data == ClaimData::Keep && has_data {
+        problems.extend(remove_all_but(&options.dir, VOLUMES));
+    } else {
+        problems.extend(remove_directory(&options.dir));
+    }
+    problems
+}
+
+fn remove_all_but(directory: &Path, kept: &str) -> Vec<String> {
+    let entries = match std::fs::read_dir(directory) {
+        Ok(entries) => entries.flatten(),
+        Err(e) => return vec![format!("{}: {e}", directory.display())],
+    };
+    let others = entries.filter(|entry| entry.file_name() != kept);
+    let remove = |entry: std::fs::DirEntry| {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            remove_directory(&entry.path())
+        } else {
+            std::fs::remove_file(entry.path()).err().map(|e| e.to_string())
+        }
+    };
+    others.filter_map(remove).collect()
+}
+
+fn remove_directory(directory: &Path) -> Option<String> {
+    match storage::descriptor::remove_tree(directory) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
+            Some(format!("{}: {e}", directory.display()))
+        }
+        _ => None,
+    }
+}
