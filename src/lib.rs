@@ -39,6 +39,8 @@ pub use streaming;
 pub use agent;
 pub use ingress;
 
+pub use daemon;
+
 pub use sim;
 
 pub mod cli;

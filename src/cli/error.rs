@@ -36,6 +36,34 @@ pub struct Error {
     pub hint: Option<String>,
 }
 
+impl From<daemon::Error> for Error {
+    fn from(error: daemon::Error) -> Self {
+        use daemon::Error as E;
+        let text = error.to_string();
+        match error {
+            E::InvalidCaHash(_) => {
+                Self::yours(text).hint("`mainstay token create` on a server prints it")
+            }
+            E::InvalidInput(_) => Self::yours(text),
+            E::Unreachable { .. } => {
+                Self::ours(text).hint("is the address right, and does the server run?")
+            }
+            E::Refused { is_client_error: true, .. } => Self::no(text),
+            E::NoTokenKey => Self::no(text).hint("update the servers of the cluster first"),
+            E::Refused { .. }
+            | E::TooManyRedirects
+            | E::InvalidAnswer(_)
+            | E::NoCaKey
+            | E::Settings(_)
+            | E::HostName(_)
+            | E::File { .. }
+            | E::Pki(_)
+            | E::Json(_)
+            | E::Yaml(_) => Self::ours(text),
+        }
+    }
+}
+
 impl Error {
     /// A negative result.
     pub fn no(message: impl Into<String>) -> Self {

@@ -131,7 +131,7 @@ impl Client {
     ) -> Result<T, Error> {
         let address = self.api.authority().map(ToString::to_string).unwrap_or_default();
         let tls = self.login.credential().await?.tls;
-        super::daemon::joining::JoinClient { address, tls }.post(path, body).await
+        Ok(daemon::join::client::JoinClient { address, tls }.post(path, body).await?)
     }
 
     /// Sends a request that takes at most `seconds`, and reads the answer.

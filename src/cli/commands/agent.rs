@@ -3,7 +3,7 @@
 use std::{
     ffi::OsString,
     fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -14,41 +14,30 @@ use tokio_util::sync::CancellationToken;
 use super::dev::Endpoints;
 use crate::{
     agent,
-    agent::{Agent, preflight::Plans},
+    agent::Agent,
     agent_core::{
-        network::{dns::Resolvers, paths::Tunnel, rules::ProxyMode},
-        node_status::{
-            image_gc::ImageRules,
-            preflight::{Finding, Weight, findings},
-            pressure::{EvictionRules, Signal, Threshold},
-        },
+        node_status::preflight::{Finding, Weight},
         pod::shutdown::PriorityGroup,
     },
     cli::{
         Error,
-        daemon::{
-            address, agent_metrics, agent_pages, background, background::PidFile, docker_wait,
-            joining::JoinClient, machine, renewal,
-        },
+        daemon::{background, background::PidFile, docker_wait, machine},
         output,
         output::progress::Progress,
     },
-    config,
-    config::{AgentConfig, IngressConfig, ResolverAddress, ShutdownGroup, TunnelUse, read_yaml},
-    model::NodeName,
-    pki,
-    pki::{CertifiedKey, KeyFiles, Request, private_dir},
-    server::{JoinAnswer, JoinRequest, JoinRole, PKI, join_path},
+    config::{AgentConfig, IngressConfig, ShutdownGroup, read_yaml},
+    daemon::{
+        agent_options::{CONFIG, docker_socket, node_name, options, own_address, preflight},
+        host,
+        join::{self, JoinCredentials},
+        metrics, renewal,
+    },
+    pki::KeyFiles,
+    server::PKI,
 };
 
 /// The default folder of the agent.
 const DIR: &str = "/var/lib/mainstay/agent";
-
-/// The agent's configuration file in its folder.
-const CONFIG: &str = "agent.yaml";
-
-/// The time between two looks for a network when the agent starts.
-const NETWORK_RETRY: Duration = Duration::from_secs(1);
 
 const PID: &str = "agent.pid";
 
@@ -121,17 +110,14 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
         }) => {
             let (token, ca_hash) =
                 (token.as_deref().unwrap_or_default(), ca_hash.as_deref().unwrap_or_default());
-            let before = match check {
-                true => None,
-                false => Before::find(&dir, ca_hash)?,
-            };
+            let before = if *check { None } else { PreviousNode::find(&dir, ca_hash)? };
             let mut own = match (config, &before) {
                 (Some(path), _) => read_config(path)?,
                 (None, Some(before)) => before.config()?,
                 (None, None) => AgentConfig::default(),
             };
             own.node = node.clone().or(own.node);
-            before.iter().try_for_each(|before| before.agrees(&own))?;
+            before.iter().try_for_each(|before| before.check_name(&own))?;
             own.address = address.or(own.address);
             own.docker = docker.clone().or(own.docker);
             if own.servers.is_empty() {
@@ -140,7 +126,8 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
             if *check {
                 return machine::runtime()?.block_on(check_machine(&dir, server, &own));
             }
-            machine::runtime()?.block_on(join(&dir, (server, *replace), token, ca_hash, own))?;
+            let credentials = JoinCredentials { server, token, ca_hash };
+            machine::runtime()?.block_on(join_cluster(&dir, credentials, *replace, own))?;
         }
         None => {}
     }
@@ -159,7 +146,7 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
 
 async fn serve(dir: &Path) -> Result<(), Error> {
     let config = read_config(&dir.join(CONFIG))?;
-    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
+    host::create_private_dir(dir)?;
     let _pid = PidFile::take(dir, PID)?;
     let terminated = machine::terminated().map_err(|e| Error::ours(e.to_string()))?;
     let stop = CancellationToken::new();
@@ -173,15 +160,15 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     let options = options(dir, &config, address)?;
     // The agent works on while the pods of a machine that shuts down end.
     let agent = tokio::select! {
-        started = Agent::start(options, agent_pages::pages, CancellationToken::new()) => started,
+        started = Agent::start(options, metrics::kubelet::pages, CancellationToken::new()) => started,
         () = terminated.cancelled() => return Ok(()),
     };
     let agent = agent.map_err(|error| Error::ours(format!("{:#}", anyhow::Error::from(error))))?;
-    for Finding { says, fix, .. } in survey(dir, &config, Vec::new(), None).await {
+    for Finding { says, fix, .. } in preflight(dir, &config, Vec::new(), None).await {
         tracing::warn!(event = "machine", fix, "{says}");
     }
     let address = listener.local_addr().unwrap_or(config.metrics);
-    let serving = supervisor::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
+    let serving = supervisor::spawn(metrics::agent::serve(listener, agent.vitals(), stop.clone()));
     let endpoints = Endpoints {
         api: format!("https://{}", config.servers.first().cloned().unwrap_or_default()),
         metrics: String::new(),
@@ -194,7 +181,7 @@ async fn serve(dir: &Path) -> Result<(), Error> {
     output::write(format!("{text}\n").as_bytes())?;
     tokio::select! {
         () = terminated.cancelled_owned() => {}
-        () = renewal::keep(dir, &agent) => {}
+        () = renewal::run(dir, &agent) => {}
     }
     if !config.shutdown.is_empty() && machine::shuts_down().await {
         let group = |group: &ShutdownGroup| PriorityGroup {
@@ -216,7 +203,7 @@ async fn check_machine(dir: &Path, server: &str, config: &AgentConfig) -> Result
         let IngressConfig { http, https, .. } = config.ingress;
         listens.extend([(http, "ingress.http"), (https, "ingress.https")]);
     }
-    let findings = survey(dir, config, listens, Some(server)).await;
+    let findings = preflight(dir, config, listens, Some(server)).await;
     let word = |finding: &Finding| match finding.weight {
         Weight::Problem => "problem",
         Weight::Warning => "warning",
@@ -232,75 +219,28 @@ async fn check_machine(dir: &Path, server: &str, config: &AgentConfig) -> Result
     }
 }
 
-async fn survey(
+async fn join_cluster(
     dir: &Path,
-    config: &AgentConfig,
-    listens: Vec<(SocketAddr, &'static str)>,
-    server: Option<&str>,
-) -> Vec<Finding> {
-    let address = match config.address {
-        Some(address) => Some(address),
-        None => address::toward_servers(&config.servers).await,
-    };
-    let docker = docker_socket(config);
-    let (encrypts, proxy) = (config.network.encryption, proxy_mode(config));
-    let plans = Plans { folder: dir, docker: &docker, address, listens, encrypts, server, proxy };
-    findings(&agent::preflight::look(&plans).await)
-}
-
-fn docker_socket(config: &AgentConfig) -> PathBuf {
-    config.docker.clone().unwrap_or_else(|| "/var/run/docker.sock".into())
-}
-
-/// Gets a certificate for the node's key and writes the files that the agent needs to run.
-async fn join(
-    dir: &Path,
-    (server, replace): (&str, bool),
-    token: &str,
-    ca_hash: &str,
+    credentials: JoinCredentials<'_>,
+    replace: bool,
     config: AgentConfig,
 ) -> Result<(), Error> {
-    let keys = KeyFiles::new(dir.join(PKI));
-    let ours = |e: pki::Error| Error::ours(e.to_string());
-    let request = Request::new().map_err(ours)?;
-    let node = node_of(&config)?;
-    let body = JoinRequest {
-        token: token.to_owned(),
-        csr: request.csr.clone(),
-        role: JoinRole::Node(node.clone()),
-    };
-    let path = join_path(&machine::machine_id(), replace);
-    let progress = Progress::begin(&format!("joining at {server}"));
-    let answer: JoinAnswer = JoinClient::pinned(server, ca_hash)?.post(&path, &body).await?;
+    let progress = Progress::begin(&format!("joining at {}", credentials.server));
+    let node = join::node::join(dir, credentials, replace, config).await?;
     drop(progress);
-    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
-    let mut config = config;
-    config.node = Some(node.to_string());
-    for address in answer.servers {
-        if !config.servers.contains(&address) {
-            config.servers.push(address);
-        }
-    }
-    let text = config.to_stored_yaml().map_err(|e| Error::ours(e.to_string()))?;
-    machine::write(&dir.join(CONFIG), text.as_bytes())?;
-    let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
-    keys.replace_issued("node", &issued).map_err(ours)?;
-    // Written last: while the CA certificate of the old cluster is there, a join that broke off can
-    // be repeated.
-    keys.write_ca_certificate(&answer.ca_certificate).map_err(ours)?;
     output::say(&format!("this machine has joined the cluster as node {node}"));
     Ok(())
 }
 
 /// A machine that is a node of another cluster and may join a new one. Its containers stay until
 /// the new cluster has decided which of them to keep.
-struct Before {
+struct PreviousNode {
     dir: PathBuf,
     /// Held until the machine has joined the new cluster.
     _pid: PidFile,
 }
 
-impl Before {
+impl PreviousNode {
     /// Finds the node of another cluster in a folder, if there is one. It is an error when the node
     /// belongs to the requested cluster already, or when its agent runs.
     fn find(dir: &Path, ca_hash: &str) -> Result<Option<Self>, Error> {
@@ -324,8 +264,8 @@ impl Before {
 
     /// The containers belong to the pods of one node, so the machine must keep the name of that
     /// node.
-    fn agrees(&self, config: &AgentConfig) -> Result<(), Error> {
-        let (was, is) = (node_of(&self.config()?)?, node_of(config)?);
+    fn check_name(&self, config: &AgentConfig) -> Result<(), Error> {
+        let (was, is) = (node_name(&self.config()?)?, node_name(config)?);
         if was == is {
             return Ok(());
         }
@@ -335,139 +275,6 @@ impl Before {
         );
         Err(Error::yours(text).hint(hint))
     }
-}
-
-fn node_of(config: &AgentConfig) -> Result<NodeName, Error> {
-    match &config.node {
-        Some(name) => Ok(NodeName::new(name)),
-        None => machine::node_name().map_err(|e| Error::ours(e.to_string())),
-    }
-}
-
-/// The configured address, or else the address from which the node reaches its servers. A machine
-/// that starts may have no network yet; other nodes would not reach its pods at 127.0.0.1.
-async fn own_address(config: &AgentConfig) -> IpAddr {
-    let mut warned = false;
-    loop {
-        let found = match config.address {
-            Some(address) => return address,
-            None => address::toward_servers(&config.servers).await,
-        };
-        if let Some(address) = found {
-            return address;
-        }
-        if !warned {
-            warned = true;
-            tracing::warn!(
-                event = "waiting for a network",
-                servers = config.servers.join(" "),
-                "no link of this machine leads to the servers; `address` in {CONFIG} sets the \
-                 node's address"
-            );
-        }
-        tokio::time::sleep(NETWORK_RETRY).await;
-    }
-}
-
-fn options(dir: &Path, config: &AgentConfig, address: IpAddr) -> Result<agent::Options, Error> {
-    let node = node_of(config)?;
-    Ok(agent::Options {
-        dir: dir.to_owned(),
-        memory: PathBuf::from("/run/mainstay").join(node.as_str()),
-        node,
-        address,
-        servers: config.servers.clone(),
-        docker: docker_socket(config),
-        bridge: config.bridge.clone(),
-        cluster_domain: config.cluster_domain.clone(),
-        resolvers: resolvers(config).map_err(Error::yours)?,
-        tunnel: match config.network.tunnel {
-            TunnelUse::Auto => Tunnel::Auto,
-            TunnelUse::Always => Tunnel::Always,
-            TunnelUse::Never => Tunnel::Never,
-        },
-        proxy: proxy_mode(config),
-        encryption: config.network.encryption,
-        listen: address::listen_for(address, config.listen),
-        labels: config.labels.clone(),
-        static_pods: config.static_pods.clone(),
-        upkeep: upkeep(config).map_err(Error::yours)?,
-        ingress: config.ingress.enabled.then_some(ingress::Addresses {
-            http: config.ingress.http,
-            https: config.ingress.https,
-        }),
-        ingress_options: ingress::Options {
-            trusted_proxies: config.ingress.trusted_ranges().map_err(Error::yours)?,
-            proxy_protocol: config.ingress.proxy_protocol,
-            hsts_seconds: config.ingress.hsts_seconds,
-        },
-    })
-}
-
-fn proxy_mode(config: &AgentConfig) -> ProxyMode {
-    match config.network.proxy {
-        config::ProxyMode::Iptables => ProxyMode::Iptables,
-        config::ProxyMode::Nftables => ProxyMode::Nftables,
-    }
-}
-
-/// The resolvers for names outside the cluster; a domain that cannot be one is an error.
-fn resolvers(config: &AgentConfig) -> Result<Resolvers, String> {
-    let addresses = |all: &[ResolverAddress]| all.iter().map(|address| address.0).collect();
-    let general = config.upstream_resolvers.as_deref().unwrap_or_default();
-    let mut resolvers = Resolvers::from(addresses(general));
-    for (domain, own) in &config.stub_domains {
-        resolvers = resolvers
-            .with_domain(domain, addresses(own))
-            .map_err(|why| format!("agent.yaml: stubDomains.{domain}: {why}"))?;
-    }
-    Ok(resolvers)
-}
-
-/// What the node may use up; a word that is not understood is an error with its field.
-fn upkeep(config: &AgentConfig) -> Result<agent::eviction_manager::Rules, String> {
-    let (eviction, images) = (&config.eviction, &config.images);
-    let seconds = Duration::from_secs;
-    let signal = |field: &str, name: &str| {
-        let known = || Signal::ALL.map(Signal::name).join(", ");
-        let found = Signal::ALL.into_iter().find(|signal| signal.name() == name);
-        found.ok_or_else(|| format!("agent.yaml: {field}.{name}: use one of {}", known()))
-    };
-    let threshold = |field: &str, name: &str, text: &str| {
-        Threshold::parse(text).map_err(|why| format!("agent.yaml: {field}.{name}: {why}"))
-    };
-    let mut rules = EvictionRules {
-        soft_grace_max: seconds(eviction.soft_pod_grace_seconds),
-        transition: seconds(eviction.pressure_transition_seconds),
-        ..EvictionRules::default()
-    };
-    for (name, left) in &eviction.hard {
-        let field = "eviction.hard";
-        rules.hard.insert(signal(field, name)?, threshold(field, name, left)?);
-    }
-    for (name, soft) in &eviction.soft {
-        let field = "eviction.soft";
-        let threshold = threshold(field, name, &soft.left)?;
-        rules.soft.insert(signal(field, name)?, (threshold, seconds(soft.seconds)));
-    }
-    if images.high_percent > 100 || images.low_percent > images.high_percent {
-        return Err("agent.yaml: images.lowPercent: must not be above images.highPercent, which \
-                    must not be above 100"
-            .to_owned());
-    }
-    Ok(agent::eviction_manager::Rules {
-        eviction: rules,
-        images: ImageRules {
-            high_percent: images.high_percent,
-            low_percent: images.low_percent,
-            age_min: seconds(images.age_seconds_min),
-            unused_max: images.unused_seconds_max.map(seconds),
-        },
-        every_image: images.include_foreign,
-        trash: crate::agent_core::storage::trash::Retention(seconds(
-            config.volumes.trash_seconds.into(),
-        )),
-    })
 }
 
 fn stop(dir: &Path, clean: bool) -> Result<(), Error> {

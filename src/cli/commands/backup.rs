@@ -10,7 +10,7 @@ use std::{
 use http_body_util::BodyExt;
 use hyper::{Method, body::Body as _};
 
-use super::{dev::admin_leaf, init::First, seal::OWN_KEY, server, server::CONFIG};
+use super::{init::First, server};
 use crate::{
     cli::{
         Error,
@@ -20,6 +20,7 @@ use crate::{
         output::progress::Progress,
     },
     config::ServerConfig,
+    daemon::server_files::{self, CONFIG, OWN_KEY, admin_leaf},
     pki,
     pki::{Ca, KeyFiles, TokenKey, private_dir, write_private},
     server::{
@@ -117,7 +118,7 @@ pub(crate) fn restore(verb: &Restore) -> Result<(), Error> {
         Error::yours(format!("{:#}", anyhow::Error::from(e))).hint(hint)
     })?;
     write_server(&dir, &keys, &config, &backup)?;
-    let at = server::advertised(&config);
+    let at = server_files::advertised(&config);
     output::say(&format!(
         "keys and {CONFIG} are in {}; others reach the server at {at}",
         dir.display()
@@ -208,16 +209,16 @@ fn write_server(
     let ours = |e: pki::Error| Error::ours(e.to_string());
     let ca = Ca::from_pem(&backup.ca_certificate, &backup.ca_key).map_err(ours)?;
     let token_key = TokenKey::from_pem(&backup.token_key).map_err(ours)?;
-    let leaf = server_leaf(&server::certificate_names(config)?, backup.view.config());
+    let leaf = server_leaf(&server_files::certificate_names(config)?, backup.view.config());
     let (issued, admin) =
         (ca.issue(&leaf, machine::now()), ca.issue(&admin_leaf(), machine::now()));
     keys.write_ca(&ca).map_err(ours)?;
     keys.write_token_key(&token_key).map_err(ours)?;
     keys.write_issued("admin", &admin.map_err(ours)?).map_err(ours)?;
-    server::write_config(dir, config)?;
+    server_files::write_config(dir, config)?;
     let progress = Progress::begin("writing the log");
     let mut config = config.clone();
-    config.advertise = Some(server::advertised(&config));
+    config.advertise = Some(server_files::advertised(&config));
     let begun = machine::runtime()?.block_on(begin_from(dir, &config, &backup.view));
     begun.map_err(|e| Error::ours(format!("{:#}", anyhow::Error::from(e))))?;
     drop(progress);

@@ -6,10 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{init, server, server::CONFIG};
+use super::{init, server};
 use crate::{
     cli::{Error, daemon::machine, output},
     config::{ServerConfig, SourceConfig},
+    daemon::server_files::CONFIG,
     git,
     kinds::GitReference,
     pki::KeyFiles,

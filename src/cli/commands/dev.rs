@@ -23,20 +23,18 @@ use crate::{
     },
     cli::{
         Error,
-        daemon::{
-            address, agent_metrics, agent_pages, background, background::PidFile, machine, renewal,
-            server_pages,
-        },
+        daemon::{background, background::PidFile, machine, server_pages},
         output,
     },
     config::{
         AGENT_METRICS_PORT, API_PORT, NetworkConfig, SERVER_METRICS_PORT, ServerConfig,
         SourceConfig, WritesConfig,
     },
+    daemon::{address, metrics, renewal, server_files::admin_leaf},
     git, ingress,
     ingress::PortState,
     model::NodeName,
-    pki::{Ca, KeyFiles, Leaf, write_private},
+    pki::{Ca, KeyFiles, write_private},
     server::{OWN_BRANCH, PKI, Server, Setup, node_leaf_of, own_branch, server_leaf},
     state::{ClusterConfig, Command as StateCommand},
 };
@@ -244,7 +242,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
     let (http, https) = (listen(verb.ingress_http, 80), listen(verb.ingress_https, 443));
     options.ingress = Some(ingress::Addresses { http, https });
     let terminated = machine::terminated()?;
-    let starting = Agent::start(options, agent_pages::pages, stop.clone());
+    let starting = Agent::start(options, metrics::kubelet::pages, stop.clone());
     let agent = tokio::select! {
         started = starting => started?,
         () = terminated.clone().cancelled_owned() => {
@@ -260,7 +258,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
         ..Endpoints::default()
     };
     let endpoints = endpoints.with_ingress(agent.ingress().await.as_ref());
-    let serving = supervisor::spawn(agent_metrics::serve(listener, agent.vitals(), stop.clone()));
+    let serving = supervisor::spawn(metrics::agent::serve(listener, agent.vitals(), stop.clone()));
     let ready =
         async { agent.health().wait_for(|h| h.session && h.programmed.0 > 0).await.map(drop) };
     tokio::select! {
@@ -283,7 +281,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
         () = terminated.cancelled_owned() => None,
         why = server.failed() => Some(why),
         () = kubeconfig::keep_admin(dir, &endpoints.api, renewals) => None,
-        () = renewal::keep(dir, &agent) => None,
+        () = renewal::run(dir, &agent) => None,
     };
     tracing::info!(event = "stopping");
     agent.stop().await;
@@ -321,16 +319,6 @@ fn make_keys(
     keys.write_issued("node", &ca.issue(&node_leaf_of(node, vec![address.to_string()]), now)?)?;
     keys.write_issued("admin", &ca.issue(&admin_leaf(), now)?)?;
     Ok(())
-}
-
-/// The contents of an administrator's certificate.
-pub(crate) fn admin_leaf() -> Leaf {
-    Leaf {
-        common_name: "kubernetes-admin".to_owned(),
-        organizations: vec!["system:masters".to_owned()],
-        names: Vec::new(),
-        days: 365,
-    }
 }
 
 /// The server listens at `all` addresses: pods cannot reach the loopback of this machine.

@@ -6,17 +6,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{dev::admin_leaf, seal, server, server::CONFIG, token::JoinParts};
+use super::{seal, server, token::JoinParts};
 use crate::{
     cli::{
         Error,
-        daemon::{address, background, machine},
+        daemon::{background, machine},
         output,
     },
     config::{STATUS_COMMITS_MAX, ServerConfig, SourceConfig},
     controllers::cluster::{
         token,
         token::{Role, Token},
+    },
+    daemon::{
+        address,
+        server_files::{self, CONFIG, admin_leaf},
     },
     kinds::GitReference,
     pki::{Ca, KeyFiles, private_dir, write_private},
@@ -135,27 +139,27 @@ pub(crate) fn begin(dir: &Path, config: &ServerConfig, detach: bool) -> Result<(
         config.source.decryption.age_key_file = Some(key);
     }
     if config.advertise.is_none() {
-        address::question(server::advertised(&config).ip())
+        address::ambiguity_warning(server_files::advertised(&config).ip())
             .iter()
             .for_each(|text| output::say(text));
     }
     let (keys, config) = (KeyFiles::new(dir.join(PKI)), &config);
     let cluster = config.network.cluster(&machine::random_id()).map_err(Error::yours)?;
     let ours = |e: crate::pki::Error| Error::ours(e.to_string());
-    let (ca, names) = (write_ca(&keys)?, server::certificate_names(config)?);
+    let (ca, names) = (write_ca(&keys)?, server_files::certificate_names(config)?);
     let issued = ca.issue(&server_leaf(&names, Some(&cluster)), machine::now()).map_err(ours)?;
     let token = Token::from_random(rand::random());
     let expires = machine::now().plus_seconds(TOKEN_SECONDS);
     let create = token::create(&token, TOKEN_JOINS, expires);
     let create = create.map_err(|e| Error::ours(e.to_string()))?;
     let parts = JoinParts {
-        server: server::advertised(config).to_string(),
+        server: server_files::advertised(config).to_string(),
         token: token.reveal(),
         ca_hash: ca.hash().map_err(ours)?,
         role: Role::Node,
     };
-    server::write_config(dir, config)?;
-    server::write_setup(dir, &Setup { commands: vec![Command::Configure(cluster), create] })?;
+    server_files::write_config(dir, config)?;
+    server_files::write_setup(dir, &Setup { commands: vec![Command::Configure(cluster), create] })?;
     write_join_parts(dir, &parts)?;
     // Written last: a folder with these keys counts as a server, and a start that broke off before
     // can be repeated.

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use crate::{
     cli::{Error, Format, client::Client, daemon::machine, output},
     config::read_yaml,
+    daemon::server_files::OWN_KEY,
     model::text,
     render::sealed::{Rule, RuleFields},
     sops,
@@ -99,9 +100,6 @@ pub(crate) fn new_key(path: &Path) -> Result<String, Error> {
     machine::write(path, text.as_bytes())?;
     Ok(recipient)
 }
-
-/// The file in a server's folder with the key that opens values which are sealed for the cluster.
-pub(crate) const OWN_KEY: &str = "age.key";
 
 /// The path of the private key in a cluster's folder; makes the key when there is none.
 pub(crate) fn own_key(dir: &Path) -> Result<PathBuf, Error> {

@@ -8,39 +8,23 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize};
-
-use super::{
-    dev::{Endpoints, admin_leaf},
-    kubeconfig, members,
-    seal::OWN_KEY,
-};
+use super::{dev::Endpoints, kubeconfig, members};
 use crate::{
     cli::{
         Common, Error, Format,
-        daemon::{
-            address, background, background::PidFile, joining::JoinClient, machine, server_pages,
-        },
+        daemon::{background, background::PidFile, machine, server_pages},
         output,
         output::progress::Progress,
     },
     config::{ServerConfig, read_yaml},
-    pki,
-    pki::{Ca, CertifiedKey, KeyFiles, Request, TokenKey, private_dir},
-    server::{
-        JoinAnswer, JoinRequest, JoinRole, MemberRequest, PKI, Server, Setup, check_settings,
-        join_settings,
+    daemon::{
+        address, host,
+        join::{self, JoinCredentials},
+        server_files::{CONFIG, SETUP, advertised, read_json, remove},
     },
+    pki::KeyFiles,
+    server::{PKI, Server, Setup, check_settings},
 };
-
-/// The server's configuration file in its folder.
-pub(crate) const CONFIG: &str = "server.yaml";
-
-/// The first commands of a new cluster; the file is removed after the first start.
-const SETUP: &str = "setup.json";
-
-/// The server that is asked for membership; the file is removed once this server is a member.
-const JOINING: &str = "joining.json";
 
 const PID: &str = "server.pid";
 
@@ -129,8 +113,8 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
                 None => ServerConfig::default(),
             };
             advertise_at(&mut own, *advertise, config.is_some());
-            let joining = Joining { server: server.clone(), replaces: replace.clone() };
-            machine::runtime()?.block_on(join(&dir, &joining, token, ca_hash, own))?;
+            let credentials = JoinCredentials { server, token, ca_hash };
+            machine::runtime()?.block_on(join_cluster(&dir, credentials, replace.clone(), own))?;
         }
         None => {}
     }
@@ -151,18 +135,9 @@ pub(crate) fn foreground(dir: &Path) -> Result<(), Error> {
     machine::runtime()?.block_on(serve(dir, false))
 }
 
-/// The server that a new server asks for membership.
-#[derive(Serialize, Deserialize)]
-struct Joining {
-    server: String,
-    /// The lost member whose place the new one takes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    replaces: Option<String>,
-}
-
 async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
     let mut config = read_config(&dir.join(CONFIG))?;
-    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
+    host::create_private_dir(dir)?;
     config.accept_loss = accept_loss;
     config.listen = address::listen_for(advertised(&config).ip(), config.listen);
     let setup: Option<Setup> = read_json(&dir.join(SETUP))?;
@@ -177,10 +152,7 @@ async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
     server.show(machine::of_server(&facts), server_pages::pages(&facts));
     remove(&dir.join(SETUP))?;
     let ready = async {
-        if let Some(joining) = read_json::<Joining>(&dir.join(JOINING))? {
-            become_member(dir, &config, &server, &joining).await?;
-            remove(&dir.join(JOINING))?;
-        }
+        join::server::become_member(dir, &config, &server).await?;
         let mut roles = server.store().roles();
         let led = roles.wait_for(|role| role.leader.is_some());
         let limit = Duration::from_secs(READY_SECONDS_MAX);
@@ -232,35 +204,11 @@ pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
     }
 }
 
-async fn become_member(
+async fn join_cluster(
     dir: &Path,
-    config: &ServerConfig,
-    server: &Server,
-    joining: &Joining,
-) -> Result<(), Error> {
-    let keys = KeyFiles::new(dir.join(PKI));
-    let ours = |e: pki::Error| Error::ours(e.to_string());
-    let ca = keys.ca_certificate().map_err(ours)?;
-    let issued = keys.issued("server").map_err(ours)?;
-    let tls = pki::client(&ca, &issued, b"http/1.1").map_err(ours)?;
-    let client = JoinClient { address: joining.server.clone(), tls };
-    let request = MemberRequest {
-        id: server.store().id(),
-        address: advertised(config),
-        replaces: joining.replaces.clone(),
-    };
-    let members: Vec<String> = client.post("/mainstay/v1/members", &request).await?;
-    tracing::info!(event = "member", members = members.join(" "));
-    Ok(())
-}
-
-/// Gets a certificate for the server's key and writes the files that the server needs to run.
-async fn join(
-    dir: &Path,
-    joining: &Joining,
-    token: &str,
-    ca_hash: &str,
-    mut config: ServerConfig,
+    credentials: JoinCredentials<'_>,
+    replaces: Option<String>,
+    config: ServerConfig,
 ) -> Result<(), Error> {
     let keys = KeyFiles::new(dir.join(PKI));
     if keys.has("server") {
@@ -269,75 +217,11 @@ async fn join(
     }
     // Before the token is used up.
     check_settings(&config).map_err(|e| Error::yours(format!("{:#}", anyhow::Error::from(e))))?;
-    let ours = |e: pki::Error| Error::ours(e.to_string());
-    let request = Request::new().map_err(ours)?;
-    let names = certificate_names(&config)?;
-    let body = JoinRequest {
-        token: token.to_owned(),
-        csr: request.csr.clone(),
-        role: JoinRole::Server(names),
-    };
-    let server = &joining.server;
-    let progress = Progress::begin(&format!("joining at {server}"));
-    let answer: JoinAnswer =
-        JoinClient::pinned(server, ca_hash)?.post("/mainstay/v1/join", &body).await?;
+    let progress = Progress::begin(&format!("joining at {}", credentials.server));
+    let warnings = join::server::join(dir, credentials, replaces, config).await?;
     drop(progress);
-    let key = answer.ca_key.ok_or_else(|| Error::ours("the answer holds no CA key"))?;
-    let ca = Ca::from_pem(&answer.ca_certificate, &key).map_err(ours)?;
-    let token_key = answer.token_key.ok_or_else(|| {
-        let text = "the server is too old to share its token key";
-        Error::no(text).hint("update the servers of the cluster first")
-    })?;
-    let token_key = TokenKey::from_pem(&token_key).map_err(ours)?;
-    let admin = ca.issue(&admin_leaf(), machine::now()).map_err(ours)?;
-    private_dir(dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
-    if config.source.url.is_empty() {
-        config.source = answer.source.unwrap_or_default();
-        // The other server's path of the key is not a path of this machine.
-        config.source.decryption.age_key_file.take_if(|_| answer.age_key.is_some());
-    }
-    if let Some(settings) = answer.settings {
-        let warnings = join_settings(dir, &mut config, settings);
-        let warnings =
-            warnings.map_err(|e| Error::ours(format!("{:#}", anyhow::Error::from(e))))?;
-        warnings.iter().for_each(|warning| output::say(&format!("warning: {warning}")));
-    }
-    let own_key = &mut config.source.decryption.age_key_file;
-    if let Some(key) = answer.age_key.filter(|_| own_key.is_none()) {
-        let path = dir.join(OWN_KEY);
-        machine::write(&path, key.as_bytes())?;
-        *own_key = Some(path);
-    }
-    keys.write_ca(&ca).map_err(ours)?;
-    keys.write_ca_certificate(&answer.ca_certificate).map_err(ours)?;
-    keys.write_token_key(&token_key).map_err(ours)?;
-    keys.write_issued("admin", &admin).map_err(ours)?;
-    let issued = CertifiedKey { certificate: answer.certificate, key: request.key };
-    write_config(dir, &config)?;
-    let text = serde_json::to_vec(joining).map_err(|e| Error::ours(e.to_string()))?;
-    machine::write(&dir.join(JOINING), &text)?;
-    keys.write_issued("server", &issued).map_err(ours)
-}
-
-/// The address at which others dial this server: the configured address, or else the address from
-/// which this machine reaches others.
-pub(crate) fn advertised(config: &ServerConfig) -> SocketAddr {
-    config.advertise.unwrap_or_else(|| match config.listen.ip().is_unspecified() {
-        true => SocketAddr::new(address::own_address(), config.listen.port()),
-        false => config.listen,
-    })
-}
-
-/// The names and addresses for which the server's certificate is valid.
-pub(crate) fn certificate_names(config: &ServerConfig) -> Result<Vec<String>, Error> {
-    let host = machine::node_name().map_err(|e| Error::ours(e.to_string()))?;
-    let usual = ["localhost", "127.0.0.1", "::1"];
-    let mut names: Vec<String> = usual.into_iter().map(str::to_owned).collect();
-    names.extend([host.to_string(), advertised(config).ip().to_string()]);
-    names.extend(config.names.iter().cloned());
-    names.sort();
-    names.dedup();
-    Ok(names)
+    warnings.iter().for_each(|warning| output::say(&format!("warning: {warning}")));
+    Ok(())
 }
 
 /// Sets the address at which others reach the server. The server also listens on the port of this
@@ -345,14 +229,18 @@ pub(crate) fn certificate_names(config: &ServerConfig) -> Result<Vec<String>, Er
 ///
 /// An address that this machine does not have belongs to a proxy or router that forwards
 /// connections: then only the user knows the port that the connections are forwarded to.
-pub(crate) fn advertise_at(config: &mut ServerConfig, at: Option<SocketAddr>, is_said: bool) {
+pub(crate) fn advertise_at(
+    config: &mut ServerConfig,
+    at: Option<SocketAddr>,
+    has_config_file: bool,
+) {
     let Some(at) = at else { return };
     config.advertise = Some(at);
     if at.port() == 0 || at.port() == config.listen.port() {
         return;
     }
     let is_ours = std::net::TcpListener::bind((at.ip(), 0)).is_ok();
-    if is_ours && !is_said {
+    if is_ours && !has_config_file {
         config.listen.set_port(at.port());
         return;
     }
@@ -373,38 +261,6 @@ pub(crate) fn read_config(path: &Path) -> Result<ServerConfig, Error> {
     read_yaml(&bytes).map_err(wrong)
 }
 
-/// Writes a server's configuration.
-pub(crate) fn write_config(dir: &Path, config: &ServerConfig) -> Result<(), Error> {
-    let mut config = config.clone();
-    config.advertise = Some(advertised(&config));
-    let text = serde_yaml::to_string(&config).map_err(|e| Error::ours(e.to_string()))?;
-    machine::write(&dir.join(CONFIG), text.as_bytes())
-}
-
-/// Writes the first commands of a new cluster, which the first start reads and removes.
-pub(crate) fn write_setup(dir: &Path, setup: &Setup) -> Result<(), Error> {
-    let text = serde_json::to_vec(setup).map_err(|e| Error::ours(e.to_string()))?;
-    machine::write(&dir.join(SETUP), &text)
-}
-
-fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
-    let wrong = |e: String| Error::ours(format!("{}: {e}", path.display()));
-    match fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|e| wrong(e.to_string())),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(wrong(e.to_string())),
-    }
-}
-
-fn remove(path: &Path) -> Result<(), Error> {
-    match fs::remove_file(path) {
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(Error::ours(format!("{}: {e}", path.display())))
-        }
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -412,9 +268,9 @@ mod tests {
     /// What must not happen: a kubeconfig with a port on which no server listens.
     #[test]
     fn a_server_listens_where_it_says_that_it_is_reached() {
-        let port = |at: &str, is_said: bool| {
+        let port = |at: &str, has_config_file: bool| {
             let mut config = ServerConfig::default();
-            advertise_at(&mut config, Some(at.parse().unwrap()), is_said);
+            advertise_at(&mut config, Some(at.parse().unwrap()), has_config_file);
             assert_eq!(config.advertise.unwrap().to_string(), at);
             config.listen.port()
         };

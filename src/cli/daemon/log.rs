@@ -2,10 +2,12 @@
 
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
 
-use super::{log_file, part_logs::ByPart};
+use super::log_file;
+use crate::daemon::component_logs::ByPart;
 
 /// The crates that log, by the names in their log lines.
-const CRATES: [&str; 7] = ["agent", "apiserver", "git", "ingress", "raft", "server", "supervisor"];
+const CRATES: [&str; 8] =
+    ["agent", "apiserver", "daemon", "git", "ingress", "raft", "server", "supervisor"];
 
 /// The default filter. openraft warns several times a second of each heartbeat without an answer;
 /// `raft` reports the silent server once.
@@ -46,7 +48,7 @@ mod tests {
     #[test]
     fn a_filter_for_all_of_mainstay_reaches_each_crate() {
         assert_eq!(spread("info"), "info");
-        let all = "warn,mainstay=debug,agent=debug,apiserver=debug,git=debug,\
+        let all = "warn,mainstay=debug,agent=debug,apiserver=debug,daemon=debug,git=debug,\
                    ingress=debug,raft=debug,server=debug,supervisor=debug";
         assert_eq!(spread("warn,mainstay=debug"), all);
         assert_eq!(spread("mainstay::server::import=trace"), "server::import=trace");

@@ -1,13 +1,8 @@
 //! The machine that the verbs run on.
 
-use std::{
-    fs,
-    net::SocketAddr,
-    path::Path,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{net::SocketAddr, path::Path};
 
-use anyhow::Context;
+pub(crate) use daemon::host::{node_name, now};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -16,32 +11,11 @@ use crate::{
     agent_core::{MachineFacts, NodeFacts},
     cli::Error,
     controllers::cluster::server_node::ServerMachine,
-    model::{NodeName, Timestamp},
-    pki::write_private,
 };
-
-/// The wall clock.
-pub(crate) fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
 
 /// A random id for a new cluster.
 pub(crate) fn random_id() -> String {
     format!("{:016x}", rand::random::<u64>())
-}
-
-/// The machine's host name in the form of a node's name.
-pub(crate) fn node_name() -> anyhow::Result<NodeName> {
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").context("host name")?;
-    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '.' { c } else { '-' };
-    let name: String = host.trim().to_lowercase().chars().map(plain).collect();
-    Ok(NodeName::new(name.trim_matches(['-', '.'])))
-}
-
-/// The machine's own id, which distinguishes machines of the same name; empty when there is none.
-pub(crate) fn machine_id() -> String {
-    fs::read_to_string("/etc/machine-id").unwrap_or_default().trim().to_owned()
 }
 
 /// A token that is cancelled when the process is asked to end (SIGTERM, SIGINT).
@@ -84,7 +58,5 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
 
 /// Writes a file that only its owner may read, and makes its folder when there is none.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    let written = path.parent().map_or(Ok(()), fs::create_dir_all);
-    let written = written.and_then(|()| write_private(path, bytes));
-    written.map_err(|e| Error::ours(format!("{}: {e}", path.display())))
+    Ok(daemon::host::write(path, bytes)?)
 }

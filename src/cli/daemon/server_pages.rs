@@ -6,10 +6,6 @@ use std::sync::Arc;
 use axum::{Json, Router, http::StatusCode, routing::get};
 use futures_util::{FutureExt, future::BoxFuture};
 
-use super::{
-    agent_pages::{self, Whole},
-    part_logs,
-};
 use crate::{
     agent::stats::{
         rates::{Counts, Rates},
@@ -18,6 +14,10 @@ use crate::{
     },
     agent_core::MachineFacts,
     apiserver,
+    daemon::{
+        component_logs,
+        metrics::kubelet::{self, Whole},
+    },
     report::Sample,
 };
 
@@ -29,13 +29,12 @@ pub(crate) fn pages(facts: &MachineFacts) -> Router {
             std::future::ready(read(&facts)).boxed()
         })
     };
-    let kubelet =
-        source(|of| agent_pages::running(of.node.name.as_str(), &Look::default()).to_vec());
+    let kubelet = source(|of| kubelet::running(of.node.name.as_str(), &Look::default()).to_vec());
     let cadvisor = source(|of| {
         let whole = Whole { counts: Counts::now(), disk: RootDisk::look() };
-        agent_pages::cadvisor(of, &whole, &[], &[])
+        kubelet::cadvisor(of, &whole, &[], &[])
     });
-    let resource = source(|_| agent_pages::resource(Counts::now(), &Look::default()));
+    let resource = source(|_| kubelet::resource(Counts::now(), &Look::default()));
     let rates = Rates::of_machine();
     let (usage, node) = (rates.clone(), facts.node.clone());
     Router::new()
@@ -53,7 +52,7 @@ pub(crate) fn pages(facts: &MachineFacts) -> Router {
             apiserver::encode_only,
             source(|_| Vec::new()),
         ))
-        .merge(part_logs::router())
+        .merge(component_logs::router())
         .fallback(|| async {
             let text = "this machine runs a server and no agent: it has no pods to enter";
             (StatusCode::NOT_FOUND, text)

@@ -3,15 +3,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use pki::{AskError, AskLimits};
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
+use server::LEADER_HEADER;
 
-use crate::{
-    cli::Error,
-    pki,
-    pki::{AskError, AskLimits},
-    server::LEADER_HEADER,
-};
+use crate::error::Error;
 
 /// The limits of an answer. The answer takes long when the log admits a new server meanwhile, which
 /// may copy a snapshot; it holds only certificates and a configuration.
@@ -25,70 +22,71 @@ const LIMITS: AskLimits = AskLimits {
 const HOPS_MAX: usize = 4;
 
 /// The address of a server, and the TLS settings by which both sides trust each other.
-pub(crate) struct JoinClient {
-    pub(crate) address: String,
-    pub(crate) tls: Arc<ClientConfig>,
+pub struct JoinClient {
+    /// The server, `host:port`.
+    pub address: String,
+    /// The TLS settings.
+    pub tls: Arc<ClientConfig>,
 }
 
 impl JoinClient {
     /// A client that knows only the hash of the CA's key.
-    pub(crate) fn pinned(address: &str, ca_hash: &str) -> Result<Self, Error> {
+    pub fn pinned(address: &str, ca_hash: &str) -> Result<Self, Error> {
         let plain = ca_hash.strip_prefix("sha256:").unwrap_or_default();
         if plain.len() != 64 || !plain.bytes().all(|b| b.is_ascii_hexdigit()) {
-            let text = format!("--ca-hash {ca_hash:?} is not a hash: it looks like sha256:1f3a…");
-            return Err(Error::yours(text).hint("`mainstay token create` on a server prints it"));
+            return Err(Error::InvalidCaHash(ca_hash.to_owned()));
         }
-        let tls = pki::client_pinned(&ca_hash.to_lowercase(), b"http/1.1");
-        let tls = tls.map_err(|e| Error::ours(e.to_string()))?;
+        let tls = pki::client_pinned(&ca_hash.to_lowercase(), b"http/1.1")?;
         Ok(Self { address: address.to_owned(), tls })
     }
 
     /// Sends a request, to the leader when the first server does not lead.
-    pub(crate) async fn post<T: DeserializeOwned>(
+    pub async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Error> {
-        let body = serde_json::to_vec(body).map_err(|e| Error::ours(e.to_string()))?;
+        let body = serde_json::to_vec(body)?;
         let mut address = self.address.clone();
         for _ in 0..HOPS_MAX {
             match self.once(&address, path, body.clone()).await? {
-                Answer::Here(bytes) => {
-                    return serde_json::from_slice(&bytes)
-                        .map_err(|e| Error::ours(format!("the answer cannot be read: {e}")));
+                Answer::Body(bytes) => {
+                    return serde_json::from_slice(&bytes).map_err(Error::InvalidAnswer);
                 }
-                Answer::Elsewhere(leader) => address = leader,
+                Answer::Redirect(leader) => address = leader,
             }
         }
-        Err(Error::ours("the servers do not agree who leads; try again"))
+        Err(Error::TooManyRedirects)
     }
 
     async fn once(&self, address: &str, path: &str, body: Vec<u8>) -> Result<Answer, Error> {
         let unreachable = |e: AskError| match e {
-            AskError::Malformed(_) => Error::yours(e.to_string()),
+            AskError::Malformed(_) => Error::InvalidInput(e.to_string()),
             AskError::Unreachable(_) | AskError::Unanswered(_) => {
-                Error::ours(format!("cannot join at {address}: {e}"))
-                    .hint("is the address right, and does the server run?")
+                Error::Unreachable { address: address.to_owned(), cause: e }
             }
         };
         let answer = pki::post(self.tls.clone(), address, path, body, LIMITS).await;
         let answer = answer.map_err(unreachable)?;
         if let Some(leader) = answer.headers.get(LEADER_HEADER).and_then(|v| v.to_str().ok()) {
-            return Ok(Answer::Elsewhere(leader.to_owned()));
+            return Ok(Answer::Redirect(leader.to_owned()));
         }
         let status = answer.status;
         let bytes = answer.body().map_err(unreachable)?;
         if status.is_success() {
-            return Ok(Answer::Here(bytes));
+            return Ok(Answer::Body(bytes));
         }
         let refusal: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let message = refusal["message"].as_str().unwrap_or("no reason was given");
-        let text = format!("{address} refused: {message}");
-        Err(if status.is_client_error() { Error::no(text) } else { Error::ours(text) })
+        Err(Error::Refused {
+            address: address.to_owned(),
+            message: message.to_owned(),
+            is_client_error: status.is_client_error(),
+        })
     }
 }
 
 enum Answer {
-    Here(Vec<u8>),
-    Elsewhere(String),
+    Body(Vec<u8>),
+    Redirect(String),
 }

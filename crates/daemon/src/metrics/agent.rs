@@ -2,24 +2,20 @@
 
 use std::sync::Arc;
 
+use agent::{
+    stats::usage::{Look, Vitals},
+    storage::claim_directories::FolderSpace,
+};
 use futures_util::FutureExt;
+use report::{Sample, kubelet::KUBELET};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    agent::{
-        stats::usage::{Look, Vitals},
-        storage::claim_directories::FolderSpace,
-    },
-    apiserver,
-    report::{Sample, kubelet::KUBELET},
-};
 
 /// The phases of pods, each of which has a series from the start.
 const PHASES: [&str; 5] = ["Failed", "Pending", "Running", "Succeeded", "Unknown"];
 
 /// Serves `/metrics` until `stop`.
-pub(crate) async fn serve(listener: TcpListener, vitals: Vitals, stop: CancellationToken) {
+pub async fn serve(listener: TcpListener, vitals: Vitals, stop: CancellationToken) {
     let source = move || {
         let vitals = vitals.clone();
         async move { [samples(&vitals.look().await), space(&vitals).await].concat() }.boxed()

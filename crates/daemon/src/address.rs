@@ -10,7 +10,7 @@ const INNER_LINKS: [&str; 9] =
 
 /// The address from which this machine reaches others; loopback when it reaches no other machine.
 /// Nothing is sent.
-pub(crate) fn own_address() -> IpAddr {
+pub fn own_address() -> IpAddr {
     // Addresses for documentation, which no machine has.
     let four = toward((Ipv4Addr::new(192, 0, 2, 1), 9).into());
     let six = || toward((Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into());
@@ -20,7 +20,7 @@ pub(crate) fn own_address() -> IpAddr {
 /// The address from which this machine reaches the first of these servers that it has a way to.
 /// Machines with several links need it: the link of the default route may lead elsewhere. `None`
 /// while there is no network. Nothing is sent.
-pub(crate) async fn toward_servers(servers: &[String]) -> Option<IpAddr> {
+pub async fn toward_servers(servers: &[String]) -> Option<IpAddr> {
     let mut loopback = None;
     for server in servers {
         let Ok(found) = tokio::net::lookup_host(server).await else { continue };
@@ -42,7 +42,7 @@ fn toward(other: SocketAddr) -> Option<IpAddr> {
 }
 
 /// The address that stands for all addresses of a machine that others reach at `own`.
-pub(crate) fn all_of(own: IpAddr) -> IpAddr {
+pub fn all_of(own: IpAddr) -> IpAddr {
     match own {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -51,22 +51,22 @@ pub(crate) fn all_of(own: IpAddr) -> IpAddr {
 
 /// The address at which a program listens that others reach at `own`. The configuration's default,
 /// all addresses of IPv4, is not enough for a machine that has IPv6 alone.
-pub(crate) fn listen_for(own: IpAddr, listen: SocketAddr) -> SocketAddr {
+pub fn listen_for(own: IpAddr, listen: SocketAddr) -> SocketAddr {
     let is_default = listen.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     if is_default { SocketAddr::new(all_of(own), listen.port()) } else { listen }
 }
 
 /// A sentence for the user who did not choose the address: when there are several, or none that
 /// others can reach. `None` when the address is clear.
-pub(crate) fn question(chosen: IpAddr) -> Option<String> {
+pub fn ambiguity_warning(chosen: IpAddr) -> Option<String> {
     let links = getifaddrs().into_iter().flatten().filter_map(|link| {
         let address = link.address?.as_sockaddr_in()?.ip();
         link.flags.contains(InterfaceFlags::IFF_UP).then_some((link.interface_name, address))
     });
-    ask(chosen, &links.collect::<Vec<_>>())
+    ambiguity(chosen, &links.collect::<Vec<_>>())
 }
 
-fn ask(chosen: IpAddr, links: &[(String, Ipv4Addr)]) -> Option<String> {
+fn ambiguity(chosen: IpAddr, links: &[(String, Ipv4Addr)]) -> Option<String> {
     const SET: &str = "`--advertise ADDRESS:PORT` names another one";
     if chosen.is_loopback() {
         let text = "this machine has no network: other machines cannot reach the server at";
@@ -99,14 +99,14 @@ mod tests {
         .map(|(name, address)| (name.to_owned(), address.into()))
         .into();
         let chosen = IpAddr::from([10, 0, 2, 15]);
-        assert_eq!(ask(chosen, &links), None);
+        assert_eq!(ambiguity(chosen, &links), None);
         let vagrant = [links, vec![("eth1".to_owned(), [192, 168, 56, 10].into())]].concat();
         assert_eq!(
-            ask(chosen, &vagrant).unwrap(),
+            ambiguity(chosen, &vagrant).unwrap(),
             "other machines reach this one at 10.0.2.15; it also has 192.168.56.10 (eth1): \
              `--advertise ADDRESS:PORT` names another one"
         );
-        let none = ask(IpAddr::from([127, 0, 0, 1]), &vagrant).unwrap();
+        let none = ambiguity(IpAddr::from([127, 0, 0, 1]), &vagrant).unwrap();
         assert!(none.starts_with("this machine has no network"), "{none}");
     }
 

@@ -3,26 +3,24 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use agent::stats::{
+    rates::Counts,
+    traffic::{Counters, Traffic},
+    usage::{Look, RootDisk, Running, Usage, Vitals},
+};
+use agent_core::MachineFacts;
 use axum::Router;
 use futures_util::{FutureExt, future::BoxFuture};
-
-use super::{agent_metrics, part_logs};
-use crate::{
-    agent::stats::{
-        rates::Counts,
-        traffic::{Counters, Traffic},
-        usage::{Look, RootDisk, Running, Usage, Vitals},
-    },
-    agent_core::MachineFacts,
-    apiserver,
-    report::{
-        Sample,
-        kubelet::{CADVISOR, KUBELET, PROBES, RESOURCE},
-    },
+use report::{
+    Sample,
+    kubelet::{CADVISOR, KUBELET, PROBES, RESOURCE},
 };
 
+use super::agent as agent_metrics;
+use crate::component_logs;
+
 /// The router for the pages, and for the logs of the agent's parts.
-pub(crate) fn pages(vitals: &Vitals) -> Router {
+pub fn pages(vitals: &Vitals) -> Router {
     let source = |read: fn(Vitals) -> BoxFuture<'static, Vec<Sample>>| {
         let vitals = vitals.clone();
         Arc::new(move || read(vitals.clone()))
@@ -50,7 +48,7 @@ pub(crate) fn pages(vitals: &Vitals) -> Router {
         .merge(apiserver::metrics_page("/metrics/cadvisor", apiserver::encode_only, cadvisor))
         .merge(apiserver::metrics_page("/metrics/resource", apiserver::encode_only, resource))
         .merge(apiserver::metrics_page("/metrics/probes", apiserver::encode_only, probes))
-        .merge(part_logs::router())
+        .merge(component_logs::router())
 }
 
 fn kubelet(node: &str, look: &Look) -> Vec<Sample> {
@@ -60,7 +58,7 @@ fn kubelet(node: &str, look: &Look) -> Vec<Sample> {
 }
 
 /// What a kubelet says of its node.
-pub(crate) fn running(node: &str, look: &Look) -> [Sample; 3] {
+pub fn running(node: &str, look: &Look) -> [Sample; 3] {
     let pods = look.health.pods.get("Running").copied().unwrap_or_default();
     let containers = look.health.running.len() as f64;
     [
@@ -79,9 +77,11 @@ fn probes(all: &[(Running, &'static str, &'static str, u64)]) -> Vec<Sample> {
 }
 
 /// The figures of the whole machine.
-pub(crate) struct Whole {
-    pub(crate) counts: Counts,
-    pub(crate) disk: Option<RootDisk>,
+pub struct Whole {
+    /// CPU time and memory.
+    pub counts: Counts,
+    /// The root file system.
+    pub disk: Option<RootDisk>,
 }
 
 impl Whole {
@@ -109,7 +109,8 @@ impl Whole {
     }
 }
 
-pub(crate) fn cadvisor(
+/// The samples of `/metrics/cadvisor`.
+pub fn cadvisor(
     machine: &MachineFacts,
     whole: &Whole,
     usage: &[Usage],
@@ -196,7 +197,8 @@ fn of_interface(traffic: &Traffic) -> Vec<Sample> {
     [direction("receive", received), direction("transmit", sent)].concat()
 }
 
-pub(crate) fn resource(node: Counts, look: &Look) -> Vec<Sample> {
+/// The samples of `/metrics/resource`.
+pub fn resource(node: Counts, look: &Look) -> Vec<Sample> {
     let missing = look.usage.len() < look.health.running.len();
     let mut samples = vec![
         Sample::on(RESOURCE, "node_cpu_usage_seconds_total", &[], node.cpu_seconds),
@@ -230,8 +232,11 @@ pub(crate) fn resource(node: Counts, look: &Look) -> Vec<Sample> {
 mod tests {
     use std::collections::BTreeSet;
 
+    use agent::stats::usage::Detail;
+    use model::Timestamp;
+    use report::metrics::Metric;
+
     use super::*;
-    use crate::{agent::stats::usage::Detail, model::Timestamp, report::metrics::Metric};
 
     fn usage(container: &str) -> Usage {
         let of = Running {
@@ -266,8 +271,8 @@ mod tests {
 
     #[test]
     fn containers_and_networks_are_told_as_cadvisor_tells_them() {
-        let name = crate::model::NodeName::new("n1");
-        let node = crate::agent_core::NodeFacts {
+        let name = model::NodeName::new("n1");
+        let node = agent_core::NodeFacts {
             name,
             ip: "192.0.2.1".into(),
             second_ip: None,

@@ -1,5 +1,5 @@
-//! The latest log lines of this process, grouped by the part of mainstay that wrote them: these are
-//! the logs of the parts' pods in `kube-system`.
+//! The latest log lines of this process, grouped by the component that wrote them: these are the
+//! logs of the components' pods in `kube-system`.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,18 +16,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use controllers::cluster::mirror_pod::LOGS_PATH;
 use futures_util::stream;
+use model::Timestamp;
 use serde::Deserialize;
+use streaming::{log::Filter, multiplex::Source};
 use tokio::sync::watch;
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
-use super::machine;
-use crate::{
-    controllers::cluster::mirror_pod::LOGS_PATH,
-    model::Timestamp,
-    streaming::{log::Filter, multiplex::Source},
-};
+use crate::host;
 
 /// Most lines that are kept for each part: some days in a quiet cluster, some minutes in a troubled
 /// one.
@@ -94,10 +92,10 @@ impl Lines {
 }
 
 /// Sorts the lines of the log by the part that wrote them.
-pub(crate) struct ByPart;
+pub struct ByPart;
 
 /// Writes lines of one part.
-pub(crate) struct PartWriter(&'static str);
+pub struct PartWriter(&'static str);
 
 impl<'a> MakeWriter<'a> for ByPart {
     type Writer = PartWriter;
@@ -114,7 +112,7 @@ impl<'a> MakeWriter<'a> for ByPart {
 impl Write for PartWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if !self.0.is_empty() {
-            LINES.push(self.0, machine::now(), line);
+            LINES.push(self.0, host::now(), line);
         }
         Ok(line.len())
     }
@@ -146,7 +144,7 @@ struct LogQuery {
 }
 
 /// The logs of the parts of this process.
-pub(crate) fn router() -> Router {
+pub fn router() -> Router {
     let path = format!("{LOGS_PATH}{{part}}");
     Router::new()
         .route(&path, get(|Path(part): Path<String>, uri: Uri| async move { log(&part, &uri) }))
@@ -182,7 +180,7 @@ fn log(part: &str, uri: &Uri) -> Response {
 
 impl LogQuery {
     fn filter(&self) -> Filter {
-        let ago = |seconds: u32| machine::now().plus_seconds(-i64::from(seconds));
+        let ago = |seconds: u32| host::now().plus_seconds(-i64::from(seconds));
         let at = |text: &String| {
             let time =
                 time::OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339);

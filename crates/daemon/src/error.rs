@@ -1,0 +1,75 @@
+//! The errors of joining, of renewal, and of a process's files.
+
+use std::path::{Path, PathBuf};
+
+use pki::AskError;
+
+/// Why a machine could not join, renew its certificate, or use its files.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The CA hash does not have the form of one.
+    #[error("--ca-hash {0:?} is not a hash: it looks like sha256:1f3a…")]
+    InvalidCaHash(String),
+    /// The configuration, or the address of a server, is invalid.
+    #[error("{0}")]
+    InvalidInput(String),
+    /// A server could not be reached, or did not answer.
+    #[error("cannot join at {address}: {cause}")]
+    Unreachable {
+        /// The server.
+        address: String,
+        /// The cause.
+        cause: AskError,
+    },
+    /// A server answered with an error status.
+    #[error("{address} refused: {message}")]
+    Refused {
+        /// The server.
+        address: String,
+        /// The server's reason.
+        message: String,
+        /// Whether the status was 4xx.
+        is_client_error: bool,
+    },
+    /// Each server redirected the request to another.
+    #[error("the servers do not agree who leads; try again")]
+    TooManyRedirects,
+    /// The body of a server's answer is malformed.
+    #[error("the answer cannot be read: {0}")]
+    InvalidAnswer(serde_json::Error),
+    /// The answer to a joining server lacks the CA's key.
+    #[error("the answer holds no CA key")]
+    NoCaKey,
+    /// The answer to a joining server lacks the key that signs tokens.
+    #[error("the server is too old to share its token key")]
+    NoTokenKey,
+    /// The cluster-wide settings could not be adopted.
+    #[error("{0:#}")]
+    Settings(anyhow::Error),
+    /// The machine's host name could not be read.
+    #[error("{0}")]
+    HostName(anyhow::Error),
+    /// A file could not be read, parsed, written or removed.
+    #[error("{}: {message}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        message: String,
+    },
+    /// Keys or certificates cannot be used.
+    #[error(transparent)]
+    Pki(#[from] pki::Error),
+    /// A value could not be written as JSON.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// A value could not be written as YAML.
+    #[error(transparent)]
+    Yaml(#[from] serde_yaml::Error),
+}
+
+impl Error {
+    pub(crate) fn file(path: &Path, cause: impl std::fmt::Display) -> Self {
+        Self::File { path: path.to_owned(), message: cause.to_string() }
+    }
+}
