@@ -8,9 +8,9 @@ pub enum Kind {
     /// A negative result: the commit failed, or the files have problems.
     No,
     /// A mistake of the user: in the command line, the configuration or the files.
-    You,
+    Usage,
     /// A failure of the cluster or of the network.
-    We,
+    Failure,
 }
 
 impl Kind {
@@ -18,19 +18,19 @@ impl Kind {
     pub fn code(self) -> u8 {
         match self {
             Self::No => 1,
-            Self::You => 2,
-            Self::We => 3,
+            Self::Usage => 2,
+            Self::Failure => 3,
         }
     }
 }
 
-/// Why a verb failed.
+/// Why a subcommand failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     /// The cause of the error.
     pub kind: Kind,
-    /// The message; empty when the verb has printed it already.
+    /// The message; empty when the subcommand has printed it already.
     pub message: String,
     /// Advice on the next step.
     pub hint: Option<String>,
@@ -72,12 +72,12 @@ impl Error {
 
     /// A mistake of the user.
     pub fn yours(message: impl Into<String>) -> Self {
-        Self { kind: Kind::You, message: message.into(), hint: None }
+        Self { kind: Kind::Usage, message: message.into(), hint: None }
     }
 
     /// A failure of the cluster or of the network.
     pub fn ours(message: impl Into<String>) -> Self {
-        Self { kind: Kind::We, message: message.into(), hint: None }
+        Self { kind: Kind::Failure, message: message.into(), hint: None }
     }
 
     /// Adds advice on the next step.
@@ -88,7 +88,7 @@ impl Error {
     }
 
     /// Prints the error on stderr. A closed stderr is ignored, as nobody could read a message.
-    pub(super) fn tell(&self) {
+    pub(super) fn print(&self) {
         let mut text = String::new();
         if !self.message.is_empty() {
             text += &format!("error: {}\n", self.message);

@@ -1,10 +1,10 @@
 #![expect(clippy::disallowed_methods, reason = "shell: reads and writes files")]
-//! One file per verb.
+//! One file per subcommand.
 //!
 //! In: the command line. Out: data on stdout, messages on stderr, and an exit code: 0 done, 1
 //! negative result, 2 wrong use or configuration, 3 internal or network failure. `main.rs` calls
-//! [`main`]. Never here: logic that needs a test; the text that a verb prints is a pure function in
-//! [`output::text`].
+//! [`main`]. Never here: logic that needs a test; the text that a subcommand prints is a pure
+//! function in [`output::text`].
 
 mod client;
 pub(crate) mod commands;
@@ -27,47 +27,47 @@ pub use output::Format;
 #[command(name = "mainstay", version)]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    subcommand: Command,
 }
 
 /// The verbs. Those that run a cluster (dev, server, agent, init, join) come first.
 #[derive(Subcommand, Debug)]
-enum Verb {
-    Dev(commands::dev::Verb),
+enum Command {
+    Dev(commands::dev::Command),
     Init(commands::init::Init),
-    Bootstrap(commands::bootstrap::Verb),
-    Server(commands::server::Verb),
-    Agent(commands::agent::Verb),
-    Token(commands::token::Verb),
-    Keys(commands::keys::Verb),
-    Kubeconfig(commands::kubeconfig::Verb),
-    Backup(commands::backup::Verb),
+    Bootstrap(commands::bootstrap::Command),
+    Server(commands::server::Command),
+    Agent(commands::agent::Command),
+    Token(commands::token::Command),
+    Keys(commands::keys::Command),
+    Kubeconfig(commands::kubeconfig::Command),
+    Backup(commands::backup::Command),
     Restore(commands::backup::Restore),
-    Status(commands::status::Verb),
-    Plan(commands::plan::Verb),
-    Diff(commands::diff::Verb),
-    Adopt(commands::adopt::Verb),
-    History(commands::history::Verb),
-    Why(commands::why::Verb),
-    Tree(commands::tree::Verb),
-    Wait(commands::wait::Verb),
-    Promote(commands::promote::Verb),
-    Rollback(commands::rollback::Verb),
-    Approve(commands::approve::Verb),
-    Freeze(commands::freeze::Verb),
+    Status(commands::status::Command),
+    Plan(commands::plan::Command),
+    Diff(commands::diff::Command),
+    Adopt(commands::adopt::Command),
+    History(commands::history::Command),
+    Why(commands::why::Command),
+    Tree(commands::tree::Command),
+    Wait(commands::wait::Command),
+    Promote(commands::promote::Command),
+    Rollback(commands::rollback::Command),
+    Approve(commands::approve::Command),
+    Freeze(commands::freeze::Command),
     Thaw(commands::freeze::Thaw),
-    Seal(commands::seal::Verb),
-    Logs(commands::logs::Verb),
-    Volume(commands::volume::Verb),
-    Rebalance(commands::rebalance::Verb),
-    Events(commands::events::Verb),
-    Top(commands::top::Verb),
-    Ui(commands::ui::Verb),
-    Vet(commands::vet::Verb),
-    Check(commands::check::Verb),
-    Receive(commands::receive::Verb),
-    Generate(commands::generate::Verb),
-    Sim(commands::sim::Verb),
+    Seal(commands::seal::Command),
+    Logs(commands::logs::Command),
+    Volume(commands::volume::Command),
+    Rebalance(commands::rebalance::Command),
+    Events(commands::events::Command),
+    Top(commands::top::Command),
+    Ui(commands::ui::Command),
+    Vet(commands::vet::Command),
+    Check(commands::check::Command),
+    Receive(commands::receive::Command),
+    Generate(commands::generate::Command),
+    Sim(commands::sim::Command),
 }
 
 /// The options of all verbs that ask a cluster.
@@ -81,7 +81,7 @@ pub(crate) struct Common {
     output: Format,
 }
 
-/// Parses the command line and runs the verb.
+/// Parses the command line and runs the subcommand.
 pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
@@ -91,83 +91,83 @@ pub fn main() -> ExitCode {
             // fail too.
             return match error.print() {
                 Ok(()) if help => ExitCode::SUCCESS,
-                _ => ExitCode::from(Kind::You.code()),
+                _ => ExitCode::from(Kind::Usage.code()),
             };
         }
     };
-    match run(cli.verb) {
+    match run(cli.subcommand) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            error.tell();
+            error.print();
             ExitCode::from(error.kind.code())
         }
     }
 }
 
-fn run(verb: Verb) -> Result<(), Error> {
-    match verb {
-        Verb::Dev(verb) => commands::dev::run(&verb),
-        Verb::Init(verb) => commands::init::init(&verb),
-        Verb::Bootstrap(verb) => commands::bootstrap::run(&verb),
-        Verb::Server(verb) => commands::server::run(&verb),
-        Verb::Agent(verb) => commands::agent::run(&verb),
-        Verb::Kubeconfig(verb) => commands::kubeconfig::run(&verb),
-        Verb::Restore(verb) => commands::backup::restore(&verb),
-        Verb::Vet(verb) => commands::vet::run(&verb),
-        Verb::Generate(verb) => commands::generate::run(&verb, &Cli::command()),
-        Verb::Sim(verb) => commands::sim::run(&verb),
-        asking => {
+fn run(command: Command) -> Result<(), Error> {
+    match command {
+        Command::Dev(command) => commands::dev::run(&command),
+        Command::Init(command) => commands::init::init(&command),
+        Command::Bootstrap(command) => commands::bootstrap::run(&command),
+        Command::Server(command) => commands::server::run(&command),
+        Command::Agent(command) => commands::agent::run(&command),
+        Command::Kubeconfig(command) => commands::kubeconfig::run(&command),
+        Command::Restore(command) => commands::backup::restore(&command),
+        Command::Vet(command) => commands::vet::run(&command),
+        Command::Generate(command) => commands::generate::run(&command, &Cli::command()),
+        Command::Sim(command) => commands::sim::run(&command),
+        client_command => {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
                 .map_err(|e| Error::ours(format!("no runtime: {e}")))?;
-            runtime.block_on(ask(asking))
+            runtime.block_on(run_client_command(client_command))
         }
     }
 }
 
-/// Runs a verb that asks a cluster.
-async fn ask(verb: Verb) -> Result<(), Error> {
-    match verb {
-        Verb::Status(verb) => commands::status::run(&verb).await,
-        Verb::Plan(verb) => commands::plan::run(&verb).await,
-        Verb::Diff(verb) => commands::diff::run(&verb).await,
-        Verb::Adopt(verb) => commands::adopt::run(&verb).await,
-        Verb::History(verb) => commands::history::run(&verb).await,
-        Verb::Why(verb) => commands::why::run(&verb).await,
-        Verb::Wait(verb) => commands::wait::run(&verb).await,
-        Verb::Rollback(verb) => commands::rollback::run(&verb).await,
-        Verb::Approve(verb) => commands::approve::run(&verb).await,
-        Verb::Promote(verb) => commands::promote::run(&verb).await,
-        Verb::Tree(verb) => commands::tree::run(&verb).await,
-        Verb::Freeze(verb) => commands::freeze::run(&verb).await,
-        Verb::Thaw(verb) => commands::freeze::thaw(&verb).await,
-        Verb::Seal(verb) => commands::seal::run(&verb).await,
-        Verb::Logs(verb) => commands::logs::run(&verb).await,
-        Verb::Volume(verb) => commands::volume::run(&verb).await,
-        Verb::Rebalance(verb) => commands::rebalance::run(&verb).await,
-        Verb::Events(verb) => commands::events::run(&verb).await,
-        Verb::Top(verb) => commands::top::run(&verb).await,
-        Verb::Ui(verb) => commands::ui::run(&verb).await,
-        Verb::Check(verb) => commands::check::run(&verb).await,
-        Verb::Receive(verb) => commands::receive::run(&verb).await,
-        Verb::Token(verb) => commands::token::run(&verb).await,
-        Verb::Keys(verb) => commands::keys::run(&verb).await,
-        Verb::Backup(verb) => commands::backup::run(&verb).await,
-        Verb::Dev(_)
-        | Verb::Init(_)
-        | Verb::Bootstrap(_)
-        | Verb::Server(_)
-        | Verb::Agent(_)
-        | Verb::Kubeconfig(_)
-        | Verb::Restore(_)
-        | Verb::Vet(_)
-        | Verb::Generate(_)
-        | Verb::Sim(_) => Ok(()),
+/// Runs a subcommand that asks a cluster.
+async fn run_client_command(command: Command) -> Result<(), Error> {
+    match command {
+        Command::Status(command) => commands::status::run(&command).await,
+        Command::Plan(command) => commands::plan::run(&command).await,
+        Command::Diff(command) => commands::diff::run(&command).await,
+        Command::Adopt(command) => commands::adopt::run(&command).await,
+        Command::History(command) => commands::history::run(&command).await,
+        Command::Why(command) => commands::why::run(&command).await,
+        Command::Wait(command) => commands::wait::run(&command).await,
+        Command::Rollback(command) => commands::rollback::run(&command).await,
+        Command::Approve(command) => commands::approve::run(&command).await,
+        Command::Promote(command) => commands::promote::run(&command).await,
+        Command::Tree(command) => commands::tree::run(&command).await,
+        Command::Freeze(command) => commands::freeze::run(&command).await,
+        Command::Thaw(command) => commands::freeze::thaw(&command).await,
+        Command::Seal(command) => commands::seal::run(&command).await,
+        Command::Logs(command) => commands::logs::run(&command).await,
+        Command::Volume(command) => commands::volume::run(&command).await,
+        Command::Rebalance(command) => commands::rebalance::run(&command).await,
+        Command::Events(command) => commands::events::run(&command).await,
+        Command::Top(command) => commands::top::run(&command).await,
+        Command::Ui(command) => commands::ui::run(&command).await,
+        Command::Check(command) => commands::check::run(&command).await,
+        Command::Receive(command) => commands::receive::run(&command).await,
+        Command::Token(command) => commands::token::run(&command).await,
+        Command::Keys(command) => commands::keys::run(&command).await,
+        Command::Backup(command) => commands::backup::run(&command).await,
+        Command::Dev(_)
+        | Command::Init(_)
+        | Command::Bootstrap(_)
+        | Command::Server(_)
+        | Command::Agent(_)
+        | Command::Kubeconfig(_)
+        | Command::Restore(_)
+        | Command::Vet(_)
+        | Command::Generate(_)
+        | Command::Sim(_) => Ok(()),
     }
 }
 
-/// The folder of the cluster that a verb is about, as an absolute path.
+/// The folder of the cluster that a subcommand is about, as an absolute path.
 fn cluster_dir(dir: Option<&Path>) -> Result<PathBuf, Error> {
     let dir = match dir {
         Some(dir) => dir.to_owned(),

@@ -1,4 +1,4 @@
-//! The cluster and the user of the verbs that anybody may use, not only administrators.
+//! The cluster and the user of the subcommands that anybody may use, not only administrators.
 
 use std::path::{Path, PathBuf};
 

@@ -38,7 +38,7 @@ const ANSWER_SECONDS_MAX: u64 = 70;
 /// Most bytes of an answer: status and plan of 10,000 objects are a few MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// The fields of `endpoints.json` that the verbs need.
+/// The fields of `endpoints.json` that the subcommands need.
 #[derive(Deserialize)]
 struct Endpoints {
     api: String,
@@ -60,10 +60,10 @@ impl Client {
 
     /// The cluster of a folder; that in `~/.mainstay` when absent.
     pub(super) fn of(dir: Option<&Path>) -> Result<Self, Error> {
-        Self::in_folder(&folder(dir)?)
+        Self::in_directory(&folder(dir)?)
     }
 
-    fn in_folder(dir: &Path) -> Result<Self, Error> {
+    fn in_directory(dir: &Path) -> Result<Self, Error> {
         let path = dir.join("endpoints.json");
         let text = std::fs::read_to_string(&path).map_err(|e| {
             Error::yours(format!("there is no cluster in {}: {e}", dir.display())).hint(
@@ -318,8 +318,8 @@ fn refusal(answer: &Answer) -> Error {
     }
     let kind = match code {
         StatusCode::UNPROCESSABLE_ENTITY => Kind::No,
-        code if code.is_server_error() || code == StatusCode::TOO_MANY_REQUESTS => Kind::We,
-        _ => Kind::You,
+        code if code.is_server_error() || code == StatusCode::TOO_MANY_REQUESTS => Kind::Failure,
+        _ => Kind::Usage,
     };
     Error { kind, message, hint: None }
 }
@@ -398,7 +398,7 @@ pub(super) mod tests {
             let endpoints = json!({ "api": api, "metrics": "", "agentMetrics": "" });
             let path = self.dir.path().join("endpoints.json");
             std::fs::write(path, endpoints.to_string()).unwrap();
-            Client::in_folder(self.dir.path()).unwrap()
+            Client::in_directory(self.dir.path()).unwrap()
         }
     }
 
@@ -436,19 +436,19 @@ pub(super) mod tests {
         let no = client.get::<Value>("/bad").await.unwrap_err();
         assert_eq!((no.kind, no.message.as_str()), (Kind::No, "1 problem\na.yaml:1: x"));
         let yours = client.get::<Value>("/other").await.unwrap_err();
-        assert_eq!((yours.kind, yours.message.as_str()), (Kind::You, "Pod shop/x not found"));
+        assert_eq!((yours.kind, yours.message.as_str()), (Kind::Usage, "Pod shop/x not found"));
         serving.abort();
         assert!(serving.await.is_err());
         let ours = client.get::<Value>("/good").await.unwrap_err();
-        assert_eq!(ours.kind, Kind::We);
+        assert_eq!(ours.kind, Kind::Failure);
         assert!(ours.hint.is_some(), "{ours:?}");
     }
 
     #[test]
     fn a_folder_without_a_cluster_says_what_to_do() {
         let dir = tempfile::tempdir().unwrap();
-        let Err(error) = Client::in_folder(dir.path()) else { panic!("there is no cluster") };
-        assert_eq!(error.kind, Kind::You);
+        let Err(error) = Client::in_directory(dir.path()) else { panic!("there is no cluster") };
+        assert_eq!(error.kind, Kind::Usage);
         assert!(error.hint.unwrap().contains("mainstay dev"));
     }
 }

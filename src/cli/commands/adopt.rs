@@ -14,7 +14,7 @@ const COMMIT_SECONDS_MAX: u64 = 70;
 
 /// Take a live object into Git, or changes of a live object that have no commit
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Kind and name: deployment/web, cm/settings
     object: String,
     /// Namespace of the object
@@ -27,13 +27,13 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let (object, namespace, dry_run) =
-        (quoted(&verb.object), quoted(&verb.namespace), verb.dry_run);
+        (quoted(&command.object), quoted(&command.namespace), command.dry_run);
     let path = format!("/mainstay/v1/adopt?object={object}&namespace={namespace}&dryRun={dry_run}");
-    let client = Client::find(&verb.common)?;
+    let client = Client::find(&command.common)?;
     let report: AdoptReport = client.ask(hyper::Method::POST, &path, COMMIT_SECONDS_MAX).await?;
-    output::print(verb.common.output, &report, text)?;
+    output::print(command.common.output, &report, text)?;
     if report.commit.is_some() {
         output::say(&format!("{} stands in {} now", report.object, report.file));
     }

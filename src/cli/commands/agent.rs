@@ -43,7 +43,7 @@ const PID: &str = "agent.pid";
 
 /// Run the agent of this node
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Folder of the agent: keys, the desired state from the servers, files of pods
     #[arg(long, default_value = DIR, global = true)]
     dir: PathBuf,
@@ -51,11 +51,11 @@ pub(crate) struct Verb {
     #[arg(long, global = true)]
     detach: bool,
     #[command(subcommand)]
-    verb: Option<AgentVerb>,
+    subcommand: Option<AgentSubcommand>,
 }
 
 #[derive(clap::Subcommand, Debug)]
-enum AgentVerb {
+enum AgentSubcommand {
     /// Join a cluster as a node and run; a node of a cluster that is gone keeps its containers
     Join {
         /// Address and port of a server of the cluster
@@ -93,11 +93,11 @@ enum AgentVerb {
     },
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
-    let dir = std::path::absolute(&verb.dir).map_err(|e| Error::yours(e.to_string()))?;
-    match &verb.verb {
-        Some(AgentVerb::Stop { clean }) => return stop(&dir, *clean),
-        Some(AgentVerb::Join {
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let dir = std::path::absolute(&command.dir).map_err(|e| Error::yours(e.to_string()))?;
+    match &command.subcommand {
+        Some(AgentSubcommand::Stop { clean }) => return stop(&dir, *clean),
+        Some(AgentSubcommand::Join {
             server,
             token,
             ca_hash,
@@ -131,7 +131,7 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
         }
         None => {}
     }
-    if verb.detach {
+    if command.detach {
         // The agent itself reports a configuration that cannot be read.
         if let Ok(config) = read_config(&dir.join(CONFIG)) {
             let _progress = Progress::begin("waiting for Docker");

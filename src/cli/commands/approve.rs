@@ -12,7 +12,7 @@ use crate::{
 
 /// Let the newest commit through that a freeze holds, or that was refused for its deletions
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Commit to approve; the newest commit when absent
     commit: Option<String>,
     /// Reason for the approval, which the new commit names
@@ -22,19 +22,19 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let client = Client::find(&verb.common)?;
-    let commit = match &verb.commit {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let client = Client::find(&command.common)?;
+    let commit = match &command.commit {
         Some(commit) => commit.clone(),
         None => {
             let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
             status.commit.ok_or_else(|| Error::no("there is no commit yet".to_owned()))?
         }
     };
-    let (commit, reason) = (quoted(&commit), quoted(&verb.reason));
+    let (commit, reason) = (quoted(&commit), quoted(&command.reason));
     let path = format!("/mainstay/v1/approve?revision={commit}&reason={reason}");
     let report: RollbackReport = client.post(&path).await?;
-    output::print(verb.common.output, &report, |report| format!("{}\n", report.commit))?;
+    output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
     output::say(&format!("pushed; follow it with: mainstay wait --commit {}", report.commit));
     Ok(())
 }

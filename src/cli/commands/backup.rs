@@ -36,7 +36,7 @@ use crate::{
 /// The cluster goes on meanwhile. Whoever has the file can do everything in the cluster, unless it
 /// is sealed with --recipient.
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// File to write
     #[arg(long, value_name = "FILE")]
     to: PathBuf,
@@ -65,8 +65,8 @@ pub(crate) struct Restore {
     server: First,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let client = Client::of(verb.dir.as_deref())?;
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let client = Client::of(command.dir.as_deref())?;
     let mut body = client.open(Method::GET, BACKUP_PATH).await?.into_body();
     let progress = Progress::copy("received", body.size_hint().exact());
     let mut bytes = Vec::new();
@@ -80,21 +80,22 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
     drop(progress);
     let backup =
         Backup::read(&bytes).map_err(|e| Error::ours(format!("the backup cannot be used: {e}")))?;
-    if !verb.recipients.is_empty() {
-        bytes = sops::encrypt(&bytes, &verb.recipients).map_err(|e| Error::yours(e.to_string()))?;
+    if !command.recipients.is_empty() {
+        bytes =
+            sops::encrypt(&bytes, &command.recipients).map_err(|e| Error::yours(e.to_string()))?;
     }
-    write_private(&verb.to, &bytes)
-        .map_err(|e| Error::yours(format!("{}: {e}", verb.to.display())))?;
-    let (file, objects) = (verb.to.display(), backup.view.len());
+    write_private(&command.to, &bytes)
+        .map_err(|e| Error::yours(format!("{}: {e}", command.to.display())))?;
+    let (file, objects) = (command.to.display(), backup.view.len());
     output::say(&format!("{file} has the cluster with its {objects} objects"));
-    if verb.recipients.is_empty() {
+    if command.recipients.is_empty() {
         output::say("it holds every key of the cluster: keep it where nobody else reads it");
     }
     Ok(())
 }
 
-pub(crate) fn restore(verb: &Restore) -> Result<(), Error> {
-    let dir = verb.server.dir()?;
+pub(crate) fn restore(command: &Restore) -> Result<(), Error> {
+    let dir = command.server.dir()?;
     let keys = KeyFiles::new(dir.join(PKI));
     if keys.has("server") {
         let text = format!("{} belongs to a cluster already", dir.display());
@@ -102,8 +103,8 @@ pub(crate) fn restore(verb: &Restore) -> Result<(), Error> {
                     one when its server is lost";
         return Err(Error::yours(text).hint(hint));
     }
-    let backup = read(&verb.from, verb.age_key.as_deref())?;
-    let mut config = configuration(verb, &backup)?;
+    let backup = read(&command.from, command.age_key.as_deref())?;
+    let mut config = configuration(command, &backup)?;
     private_dir(&dir).map_err(|e| Error::ours(format!("{}: {e}", dir.display())))?;
     if let Some(key) = &backup.age_key
         && config.source.decryption.age_key_file.is_none()
@@ -127,7 +128,7 @@ pub(crate) fn restore(verb: &Restore) -> Result<(), Error> {
         "nodes reconnect by themselves, unless `mainstay keys replace` ran after this backup was \
          made: then join each node again (docs/disaster.md)",
     );
-    if verb.server.detach {
+    if command.server.detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];
         return background::detach(&dir, "server.log", &args);
     }
@@ -137,7 +138,7 @@ pub(crate) fn restore(verb: &Restore) -> Result<(), Error> {
 /// Reads a backup, and opens a sealed one.
 fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
     if path.is_dir() {
-        return of_folder(path);
+        return of_directory(path);
     }
     let wrong = |path: &Path, why: String| Error::yours(format!("{}: {why}", path.display()));
     let mut bytes = fs::read(path).map_err(|e| wrong(path, e.to_string()))?;
@@ -154,7 +155,7 @@ fn read(path: &Path, key: Option<&Path>) -> Result<Backup, Error> {
 }
 
 /// What the folder of a stopped server has: as much as a backup of its last moment.
-fn of_folder(dir: &Path) -> Result<Backup, Error> {
+fn of_directory(dir: &Path) -> Result<Backup, Error> {
     let wrong = |why: String| Error::yours(format!("{}: {why}", dir.display()));
     let keys = KeyFiles::new(dir.join(PKI));
     let ca = keys.ca().map_err(|e| wrong(e.to_string()))?;
@@ -182,9 +183,9 @@ fn of_folder(dir: &Path) -> Result<Backup, Error> {
 
 /// The configuration of the new server: that of `--config`, or else that of the backup, adapted to
 /// this machine.
-fn configuration(verb: &Restore, backup: &Backup) -> Result<ServerConfig, Error> {
-    if verb.server.config.is_some() {
-        return verb.server.config();
+fn configuration(command: &Restore, backup: &Backup) -> Result<ServerConfig, Error> {
+    if command.server.config.is_some() {
+        return command.server.config();
     }
     let mut config: ServerConfig =
         serde_json::from_value(backup.configuration.clone()).map_err(|e| {
@@ -195,7 +196,7 @@ fn configuration(verb: &Restore, backup: &Backup) -> Result<ServerConfig, Error>
     config.advertise.take_if(|at| TcpListener::bind((at.ip(), 0)).is_err());
     // The path is one of the old machine.
     config.source.decryption.age_key_file.take_if(|_| backup.age_key.is_some());
-    server::advertise_at(&mut config, verb.server.advertise, false);
+    server::advertise_at(&mut config, command.server.advertise, false);
     Ok(config)
 }
 
@@ -247,14 +248,14 @@ mod tests {
         }
     }
 
-    fn verb(args: &[&str]) -> Restore {
+    fn command(args: &[&str]) -> Restore {
         #[derive(clap::Parser)]
         struct Line {
             #[command(flatten)]
-            verb: Restore,
+            command: Restore,
         }
         let all = ["restore", "--from", "x"].iter().chain(args);
-        <Line as clap::Parser>::parse_from(all).verb
+        <Line as clap::Parser>::parse_from(all).command
     }
 
     /// Must not happen: a server gives out the address of the machine that is lost.
@@ -265,14 +266,14 @@ mod tests {
             let source = json!({ "url": "file:///srv/a.git", "decryption": decryption });
             backup(json!({ "advertise": advertise, "listen": "0.0.0.0:6443", "source": source }))
         };
-        let config = configuration(&verb(&[]), &saved("127.0.0.1:6443")).unwrap();
+        let config = configuration(&command(&[]), &saved("127.0.0.1:6443")).unwrap();
         assert_eq!(config.advertise.unwrap().to_string(), "127.0.0.1:6443");
         assert_eq!(config.source.decryption.age_key_file, None, "the backup has the key");
         assert_eq!(config.source.url, "file:///srv/a.git");
         // TEST-NET-1: no machine has this address.
-        let config = configuration(&verb(&[]), &saved("192.0.2.1:6443")).unwrap();
+        let config = configuration(&command(&[]), &saved("192.0.2.1:6443")).unwrap();
         assert_eq!(config.advertise, None);
-        let named = verb(&["--advertise", "127.0.0.1:7443"]);
+        let named = command(&["--advertise", "127.0.0.1:7443"]);
         let config = configuration(&named, &saved("192.0.2.1:6443")).unwrap();
         assert_eq!(config.advertise.unwrap().to_string(), "127.0.0.1:7443");
     }

@@ -66,7 +66,7 @@ data:
 /// Begin a cluster that follows a repository: check the repository, write first files when it is
 /// empty, start the first server
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// The repository: file://, http(s):// or ssh://, or a folder of this machine
     repository: String,
     /// Branch to follow; the repository's own default branch when absent, `main` in an empty one
@@ -94,9 +94,9 @@ pub(crate) struct Verb {
     server: init::First,
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
-    let dir = verb.server.dir()?;
-    let mut config = configured(verb)?;
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let dir = command.server.dir()?;
+    let mut config = configured(command)?;
     if KeyFiles::new(dir.join(PKI)).has("server") {
         return there_already(&dir, &config.source);
     }
@@ -114,33 +114,33 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
         true => format!("{url} begins with commit {short} on branch {branch}"),
         false => format!("{url} is at {short} on branch {branch}; nothing was committed"),
     });
-    init::begin(&dir, &config, verb.server.detach)
+    init::begin(&dir, &config, command.server.detach)
 }
 
-fn configured(verb: &Verb) -> Result<ServerConfig, Error> {
-    let mut config = verb.server.config()?;
+fn configured(command: &Command) -> Result<ServerConfig, Error> {
+    let mut config = command.server.config()?;
     let absolute = |path: &Path| {
         let full = std::path::absolute(path);
         full.map_err(|e| Error::yours(format!("{}: {e}", path.display())))
     };
     let file = |path: &Option<PathBuf>| path.as_deref().map(absolute).transpose();
-    let url = match verb.repository.contains("://") {
-        true => verb.repository.clone(),
-        false => format!("file://{}", absolute(Path::new(&verb.repository))?.display()),
+    let url = match command.repository.contains("://") {
+        true => command.repository.clone(),
+        false => format!("file://{}", absolute(Path::new(&command.repository))?.display()),
     };
     let SourceConfig { username, password_file, ca_file, ssh_key_file, known_hosts_file, .. } =
         config.source.clone();
     config.source.url = url;
-    if verb.branch.is_some() {
+    if command.branch.is_some() {
         config.source.reference =
-            GitReference { branch: verb.branch.clone(), ..Default::default() };
+            GitReference { branch: command.branch.clone(), ..Default::default() };
     }
-    config.source.path.clone_from(&verb.path);
-    config.source.username = verb.username.clone().or(username);
-    config.source.password_file = file(&verb.password_file)?.or(password_file);
-    config.source.ca_file = file(&verb.ca_file)?.or(ca_file);
-    config.source.ssh_key_file = file(&verb.ssh_key_file)?.or(ssh_key_file);
-    config.source.known_hosts_file = file(&verb.known_hosts_file)?.or(known_hosts_file);
+    config.source.path.clone_from(&command.path);
+    config.source.username = command.username.clone().or(username);
+    config.source.password_file = file(&command.password_file)?.or(password_file);
+    config.source.ca_file = file(&command.ca_file)?.or(ca_file);
+    config.source.ssh_key_file = file(&command.ssh_key_file)?.or(ssh_key_file);
+    config.source.known_hosts_file = file(&command.known_hosts_file)?.or(known_hosts_file);
     Ok(config)
 }
 

@@ -49,7 +49,7 @@ const RUN: &str = "/run/mainstay";
 
 /// Run a whole cluster on this machine, from a repository of its own
 #[derive(Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Folder of the cluster: repository, keys, log, data
     #[arg(long, env = "MAINSTAY_DIR", global = true)]
     dir: Option<PathBuf>,
@@ -75,7 +75,7 @@ pub(crate) struct Verb {
     #[arg(long, value_name = "PORT")]
     ingress_https: Option<u16>,
     #[command(subcommand)]
-    verb: Option<DevVerb>,
+    subcommand: Option<DevSubcommand>,
 }
 
 /// The handling of a push that the cluster would refuse.
@@ -129,7 +129,7 @@ impl From<Writes> for WritesConfig {
 
 /// The other verbs of `mainstay dev`.
 #[derive(Subcommand, Debug)]
-enum DevVerb {
+enum DevSubcommand {
     /// Stop the cluster; its containers keep running unless --clean is given
     Stop {
         /// Remove containers, network, rules and the folder too
@@ -169,42 +169,44 @@ impl Endpoints {
     }
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
-    let dir = crate::cli::cluster_dir(verb.dir.as_deref())?;
-    match verb.verb {
-        Some(DevVerb::Stop { clean }) => stop(verb, &dir, clean),
-        None if verb.detach => {
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
+    match command.subcommand {
+        Some(DevSubcommand::Stop { clean }) => stop(command, &dir, clean),
+        None if command.detach => {
             let mut args: Vec<OsString> = vec!["dev".into(), "--dir".into(), dir.clone().into()];
-            args.extend(["--docker".into(), verb.docker.clone().into()]);
-            if let Some(source) = &verb.source {
+            args.extend(["--docker".into(), command.docker.clone().into()]);
+            if let Some(source) = &command.source {
                 args.extend(["--source".into(), source.into()]);
             }
-            if let Some(value) = clap::ValueEnum::to_possible_value(&verb.writes) {
+            if let Some(value) = clap::ValueEnum::to_possible_value(&command.writes) {
                 args.extend(["--writes".into(), value.get_name().into()]);
             }
-            if let Some(value) = clap::ValueEnum::to_possible_value(&verb.on_push) {
+            if let Some(value) = clap::ValueEnum::to_possible_value(&command.on_push) {
                 args.extend(["--on-push".into(), value.get_name().into()]);
             }
-            let ports =
-                [("--ingress-http", verb.ingress_http), ("--ingress-https", verb.ingress_https)];
+            let ports = [
+                ("--ingress-http", command.ingress_http),
+                ("--ingress-https", command.ingress_https),
+            ];
             for (option, port) in ports {
                 args.extend(port.iter().flat_map(|port| [option.into(), port.to_string().into()]));
             }
             background::detach(&dir, "dev.log", &args)
         }
         None => {
-            let ran = machine::runtime()?.block_on(foreground(verb, &dir));
+            let ran = machine::runtime()?.block_on(foreground(command, &dir));
             ran.map_err(|e| Error::ours(format!("{e:#}")))
         }
     }
 }
 
-async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
+async fn foreground(command: &Command, dir: &Path) -> anyhow::Result<()> {
     crate::cli::daemon::log::start();
     fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     let repository = dir.join("repo.git");
     git::embedded::init(&repository)?;
-    let guarded = git::embedded::guard(&repository, verb.on_push.command(dir)?.as_deref())?;
+    let guarded = git::embedded::guard(&repository, command.on_push.command(dir)?.as_deref())?;
     if guarded == git::embedded::HookResult::Foreign {
         tracing::warn!(event = "another pre-receive hook stays", repository = %repository.display());
     }
@@ -215,15 +217,15 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
     let cluster = cluster.map_err(anyhow::Error::msg)?;
     make_keys(&keys, &node, address, &cluster)?;
 
-    let source = verb.source.clone();
+    let source = command.source.clone();
     let source = source.unwrap_or_else(|| format!("file://{}", repository.display()));
     let all = address::all_of(address);
     let mut config = server_config(source, all);
-    if verb.source.is_some() {
+    if command.source.is_some() {
         let own = own_branch(&config.source).await;
         config.source.reference.branch = Some(own.unwrap_or_else(|_| OWN_BRANCH.to_owned()));
     }
-    config.writes = verb.writes.into();
+    config.writes = command.writes.into();
     let key = seal::own_key(dir).map_err(|e| anyhow::anyhow!("{e}"))?;
     config.source.decryption.age_key_file = Some(key);
     // Pods reach the API by the machine's own address: each pod has a loopback of its own.
@@ -232,14 +234,14 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
     let _pid = PidFile::take(dir, PID)?;
     let mut server = Server::start(dir, &config, Some(setup)).await?;
     let stop = CancellationToken::new();
-    let mut options = agent_options(dir, &verb.docker, node, address);
+    let mut options = agent_options(dir, &command.docker, node, address);
     let api = reachable(server.api);
     options.servers = vec![api.to_string()];
     let listen = |port: Option<u16>, usual| match port {
         Some(port) => SocketAddr::new(all, port),
         None => free_or_any(all, usual),
     };
-    let (http, https) = (listen(verb.ingress_http, 80), listen(verb.ingress_https, 443));
+    let (http, https) = (listen(command.ingress_http, 80), listen(command.ingress_https, 443));
     options.ingress = Some(ingress::Addresses { http, https });
     let terminated = machine::terminated()?;
     let starting = Agent::start(options, metrics::kubelet::pages, stop.clone());
@@ -280,7 +282,7 @@ async fn foreground(verb: &Verb, dir: &Path) -> anyhow::Result<()> {
     let failed = tokio::select! {
         () = terminated.cancelled_owned() => None,
         why = server.failed() => Some(why),
-        () = kubeconfig::keep_admin(dir, &endpoints.api, renewals) => None,
+        () = kubeconfig::renew_admin(dir, &endpoints.api, renewals) => None,
         () = renewal::run(dir, &agent) => None,
     };
     tracing::info!(event = "stopping");
@@ -380,14 +382,14 @@ async fn bind_or_any(port: u16) -> std::io::Result<tokio::net::TcpListener> {
 
 /// Ends the process that runs the cluster in `dir`; with `clean`, also removes everything that the
 /// cluster made.
-fn stop(verb: &Verb, dir: &Path, clean: bool) -> Result<(), Error> {
+fn stop(command: &Command, dir: &Path, clean: bool) -> Result<(), Error> {
     let ran = background::stop(dir, PID)?;
     if !clean {
         let none = || Error::no(format!("no cluster runs in {}", dir.display()));
         return if ran { Ok(()) } else { Err(none()) };
     }
     let node = machine::node_name().map_err(|e| Error::ours(e.to_string()))?;
-    let options = agent_options(dir, &verb.docker, node, address::own_address());
+    let options = agent_options(dir, &command.docker, node, address::own_address());
     let problems = machine::runtime()?.block_on(agent::clean(&options, agent::ClaimData::Delete));
     if let Err(error) = fs::remove_dir(RUN) {
         // Another cluster on this machine may have files there.

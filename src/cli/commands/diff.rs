@@ -20,7 +20,7 @@ const ANSWER_SECONDS_MAX: u64 = 70;
 /// Compare files or a revision with the cluster; exit 1 when they would change objects, 2 when they
 /// would be refused
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Commit, branch or tag of the local repository, or else of the repository that the cluster
     /// follows; when absent, the files as they are, committed or not
     revision: Option<String>,
@@ -46,12 +46,12 @@ enum ChangeSource {
     There(String),
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let client = Client::find(&verb.common)?;
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let client = Client::find(&command.common)?;
     let status: ClusterStatus = client.get("/mainstay/v1/status").await?;
     let running = status.running.and_then(|running| CommitId::parse(&running.commit));
-    let merged = verb.merged;
-    let report: PlanReport = match find(verb, running.as_ref())? {
+    let merged = command.merged;
+    let report: PlanReport = match find(command, running.as_ref())? {
         ChangeSource::Here { old, new, pack } => {
             let old = old.map(|old| format!("&old={old}")).unwrap_or_default();
             let path = format!("/mainstay/v1/diff?new={new}&merged={merged}{old}");
@@ -63,26 +63,26 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
             client.get(&path).await?
         }
     };
-    output::print(verb.common.output, &report, plan_text)?;
+    output::print(command.common.output, &report, plan_text)?;
     match (report.problems.len(), report.is_empty()) {
         (0, true) => Ok(()),
-        // The verb has printed the difference, so the error needs no message.
+        // The subcommand has printed the difference, so the error needs no message.
         (0, false) => Err(Error::no("")),
         (n, _) => Err(Error::yours(format!("it would be refused: {}", count_of(n, "problem")))),
     }
 }
 
-fn find(verb: &Verb, running: Option<&CommitId>) -> Result<ChangeSource, Error> {
-    let dir = verb.files.as_path();
+fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, Error> {
+    let dir = command.files.as_path();
     let around =
-        if verb.alone { None } else { Worktree::around(dir).map_err(|e| wrong(dir, &e))? };
-    let desk = match (around, &verb.revision) {
+        if command.alone { None } else { Worktree::around(dir).map_err(|e| wrong(dir, &e))? };
+    let desk = match (around, &command.revision) {
         (Some(desk), _) => desk,
         (None, Some(revision)) => return Ok(ChangeSource::There(revision.clone())),
         (None, None) => return whole(dir),
     };
     let here = running.is_none_or(|running| desk.has(running));
-    let new = match &verb.revision {
+    let new = match &command.revision {
         Some(revision) => match desk.revision(revision).filter(|_| here) {
             Some(new) => new,
             None => return Ok(ChangeSource::There(revision.clone())),
@@ -122,12 +122,12 @@ fn nobody() -> Person {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, process::Command};
+    use std::{fs, process};
 
     use super::*;
 
     fn git(dir: &Path, args: &[&str]) -> String {
-        let output = Command::new("git")
+        let output = process::Command::new("git")
             .args(["-c", "user.name=Ada", "-c", "user.email=ada@example.org"])
             .args(args)
             .current_dir(dir)
@@ -137,10 +137,10 @@ mod tests {
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    fn verb(files: &Path, revision: Option<&str>, alone: bool) -> Verb {
+    fn command(files: &Path, revision: Option<&str>, alone: bool) -> Command {
         let common = Common { dir: None, output: output::Format::Text };
         let revision = revision.map(str::to_owned);
-        Verb { revision, files: files.to_owned(), alone, merged: false, common }
+        Command { revision, files: files.to_owned(), alone, merged: false, common }
     }
 
     /// What must not happen: a working tree that does not belong to the cluster is compared, as if
@@ -158,27 +158,28 @@ mod tests {
         git(&repo, &["commit", "--quiet", "--message", "one"]);
         let first = CommitId::parse(&git(&repo, &["rev-parse", "HEAD"])).unwrap();
         let other = CommitId::parse(&"7".repeat(40)).unwrap();
-        let here = |verb: &Verb, running: Option<&CommitId>| match find(verb, running).unwrap() {
-            ChangeSource::Here { old, new, pack } => (old, new, pack.len()),
-            ChangeSource::There(revision) => panic!("{revision} was looked for elsewhere"),
-        };
+        let here =
+            |command: &Command, running: Option<&CommitId>| match find(command, running).unwrap() {
+                ChangeSource::Here { old, new, pack } => (old, new, pack.len()),
+                ChangeSource::There(revision) => panic!("{revision} was looked for elsewhere"),
+            };
         let apps = repo.join("apps");
-        let clean = here(&verb(&apps, None, false), Some(&first));
+        let clean = here(&command(&apps, None, false), Some(&first));
         assert_eq!((clean.0, clean.1), (Some(first.clone()), first.clone()));
-        let (old, new, size) = here(&verb(&apps, None, true), Some(&first));
+        let (old, new, size) = here(&command(&apps, None, true), Some(&first));
         assert!(old.is_none() && new != first && size > 100, "by itself it has no history");
-        let (old, _, size) = here(&verb(&plain, None, false), Some(&first));
+        let (old, _, size) = here(&command(&plain, None, false), Some(&first));
         assert!(old.is_none() && size > 100);
-        let at_main = here(&verb(&apps, Some("main"), false), Some(&first));
+        let at_main = here(&command(&apps, Some("main"), false), Some(&first));
         assert_eq!(at_main.1, first);
-        let refused = find(&verb(&apps, None, false), Some(&other)).unwrap_err();
+        let refused = find(&command(&apps, None, false), Some(&other)).unwrap_err();
         assert!(refused.message.contains("runs commit 7777777"), "{}", refused.message);
         assert!(refused.hint.unwrap().contains("--alone"));
         for (folder, revision) in [(&apps, "nowhere"), (&plain, "main")] {
-            let found = find(&verb(folder, Some(revision), false), Some(&first)).unwrap();
+            let found = find(&command(folder, Some(revision), false), Some(&first)).unwrap();
             assert!(matches!(found, ChangeSource::There(name) if name == revision));
         }
-        let unrelated = find(&verb(&apps, Some("main"), false), Some(&other)).unwrap();
+        let unrelated = find(&command(&apps, Some("main"), false), Some(&other)).unwrap();
         assert!(
             matches!(unrelated, ChangeSource::There(_)),
             "main of the cluster's repository is meant"

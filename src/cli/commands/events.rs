@@ -12,7 +12,7 @@ use crate::{
 
 /// List recent events, the latest last
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Namespace whose events are listed; all namespaces when absent
     #[arg(short, long)]
     namespace: Option<String>,
@@ -20,11 +20,11 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let path = match &verb.namespace {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let path = match &command.namespace {
         Some(namespace) => format!("/mainstay/v1/events?namespace={}", quoted(namespace)),
         None => "/mainstay/v1/events".to_owned(),
     };
-    let lines: Vec<EventLine> = Client::find(&verb.common)?.get(&path).await?;
-    output::print(verb.common.output, &lines, |lines| text::events(lines))
+    let lines: Vec<EventLine> = Client::find(&command.common)?.get(&path).await?;
+    output::print(command.common.output, &lines, |lines| text::events(lines))
 }

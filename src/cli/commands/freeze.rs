@@ -15,7 +15,7 @@ const NAME: &str = "freeze";
 
 /// Hold back changes for a time, by a commit that names the reason
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Length of the freeze: 30m, 2h
     #[arg(long = "for", value_name = "TIME", value_parser = super::wait::duration)]
     length: Duration,
@@ -48,18 +48,18 @@ pub(crate) struct Thaw {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let request = FreezeRequest {
-        name: verb.name.clone(),
-        seconds: Some(verb.length.as_secs()),
-        reason: verb.reason.clone(),
-        paths: verb.paths.clone(),
-        namespaces: verb.namespaces.clone(),
-        sources: verb.sources.clone(),
+        name: command.name.clone(),
+        seconds: Some(command.length.as_secs()),
+        reason: command.reason.clone(),
+        paths: command.paths.clone(),
+        namespaces: command.namespaces.clone(),
+        sources: command.sources.clone(),
     };
-    let report = ask(&verb.common, &request).await?;
+    let report = ask(&command.common, &request).await?;
     let until = report.until.unwrap_or_default();
-    output::say(&format!("frozen until {until}; end it with: {}", thaw_line(&verb.name)));
+    output::say(&format!("frozen until {until}; end it with: {}", thaw_line(&command.name)));
     Ok(())
 }
 
@@ -71,9 +71,9 @@ fn thaw_line(name: &str) -> String {
     }
 }
 
-pub(crate) async fn thaw(verb: &Thaw) -> Result<(), Error> {
-    let request = FreezeRequest { name: verb.name.clone(), ..FreezeRequest::default() };
-    ask(&verb.common, &request).await.map(drop)
+pub(crate) async fn thaw(command: &Thaw) -> Result<(), Error> {
+    let request = FreezeRequest { name: command.name.clone(), ..FreezeRequest::default() };
+    ask(&command.common, &request).await.map(drop)
 }
 
 async fn ask(common: &Common, request: &FreezeRequest) -> Result<FreezeReport, Error> {

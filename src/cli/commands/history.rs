@@ -13,7 +13,7 @@ use crate::{
 
 /// List the commits that the cluster has seen, the newest first
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// The source whose commits are listed
     #[arg(long, default_value = MAIN_SOURCE)]
     source: String,
@@ -21,8 +21,8 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let path = format!("/mainstay/v1/commits?source={}", quoted(&verb.source));
-    let lines: Vec<CommitLine> = Client::find(&verb.common)?.get(&path).await?;
-    output::print(verb.common.output, &lines, |lines| text::history(lines))
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let path = format!("/mainstay/v1/commits?source={}", quoted(&command.source));
+    let lines: Vec<CommitLine> = Client::find(&command.common)?.get(&path).await?;
+    output::print(command.common.output, &lines, |lines| text::history(lines))
 }

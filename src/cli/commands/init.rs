@@ -83,19 +83,19 @@ impl First {
     }
 }
 
-pub(crate) fn init(verb: &Init) -> Result<(), Error> {
-    let dir = verb.server.dir()?;
+pub(crate) fn init(command: &Init) -> Result<(), Error> {
+    let dir = command.server.dir()?;
     let keys = KeyFiles::new(dir.join(PKI));
     if keys.has("server") {
         let text = format!("{} belongs to a cluster already", dir.display());
         return Err(Error::yours(text).hint("start its server with `mainstay server`"));
     }
-    let mut config = verb.server.config()?;
-    if let Some(source) = &verb.source {
+    let mut config = command.server.config()?;
+    if let Some(source) = &command.source {
         config.source.url.clone_from(source);
     }
-    if verb.branch.is_some() {
-        config.source.reference.branch.clone_from(&verb.branch);
+    if command.branch.is_some() {
+        config.source.reference.branch.clone_from(&command.branch);
     }
     if config.source.url.is_empty() {
         let text = "which repository should the cluster follow?";
@@ -103,7 +103,7 @@ pub(crate) fn init(verb: &Init) -> Result<(), Error> {
     }
     check_source(&config.source).map_err(source_error)?;
     name_branch(&mut config.source)?;
-    begin(&dir, &config, verb.server.detach)
+    begin(&dir, &config, command.server.detach)
 }
 
 /// A mistake in the source; only one in its address or branch gets the hint about these.

@@ -8,13 +8,13 @@ use crate::{
 
 /// Show and replace the cluster's CA and the key that signs tokens of service accounts
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     #[command(subcommand)]
-    verb: KeysVerb,
+    subcommand: KeysSubcommand,
 }
 
 #[derive(clap::Subcommand, Debug)]
-enum KeysVerb {
+enum KeysSubcommand {
     /// Show the keys, and how far their replacement is
     List {
         #[command(flatten)]
@@ -35,13 +35,13 @@ enum KeysVerb {
     },
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let (common, request) = match &verb.verb {
-        KeysVerb::List { common } => (common, None),
-        KeysVerb::Replace { keep_days, common } => {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let (common, request) = match &command.subcommand {
+        KeysSubcommand::List { common } => (common, None),
+        KeysSubcommand::Replace { keep_days, common } => {
             (common, Some(KeysRequest::Replace { keep_days: *keep_days }))
         }
-        KeysVerb::Finish { common } => (common, Some(KeysRequest::Finish)),
+        KeysSubcommand::Finish { common } => (common, Some(KeysRequest::Finish)),
     };
     let client = Client::find(common)?;
     let report: KeysReport = match request {

@@ -21,7 +21,7 @@ const ADMIN: &str = "kubeconfig";
 
 /// Make a kubeconfig for a user, on a machine that has the cluster's CA
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Folder of the server, with the CA's key
     #[arg(long, env = "MAINSTAY_DIR")]
     dir: Option<PathBuf>,
@@ -39,9 +39,9 @@ pub(crate) struct Verb {
     server: Option<String>,
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
-    let dir = crate::cli::cluster_dir(verb.dir.as_deref())?;
-    if verb.user.is_empty() || verb.days < 1 {
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
+    if command.user.is_empty() || command.days < 1 {
         return Err(Error::yours("give a non-empty --user and at least --days 1"));
     }
     let keys = KeyFiles::new(dir.join(PKI));
@@ -50,18 +50,18 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
             .hint("run this on a server, or name its folder with --dir")
     })?;
     let leaf = Leaf {
-        common_name: verb.user.clone(),
-        organizations: verb.groups.clone(),
+        common_name: command.user.clone(),
+        organizations: command.groups.clone(),
         names: Vec::new(),
-        days: verb.days,
+        days: command.days,
     };
     let issued = ca.issue(&leaf, machine::now()).map_err(|e| Error::ours(e.to_string()))?;
-    let server = match &verb.server {
+    let server = match &command.server {
         Some(server) => server.clone(),
         None => own_address(&dir)?,
     };
     let roots = keys.ca_certificate().map_err(|e| Error::ours(e.to_string()))?;
-    output::write(text(&server, &roots, &issued, &verb.user)?.as_bytes())
+    output::write(text(&server, &roots, &issued, &command.user)?.as_bytes())
         .map_err(|e| Error::ours(e.to_string()))
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn write_admin(dir: &Path, server: &str) -> Result<(), Error> {
 
 /// Writes the administrator's kubeconfig again whenever the server's keys are replaced; never
 /// returns.
-pub(crate) async fn keep_admin(
+pub(crate) async fn renew_admin(
     dir: &Path,
     address: &str,
     mut renewals: watch::Receiver<Arc<rustls::ServerConfig>>,

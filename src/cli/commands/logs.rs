@@ -15,7 +15,7 @@ use crate::{
 
 /// Print the output of a container
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Name of a pod, or pod/web-1 or deployment/web
     object: String,
     /// Namespace of the object
@@ -37,10 +37,10 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let response = Client::find(&verb.common)?.open(Method::GET, &path(verb)).await?;
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let response = Client::find(&command.common)?.open(Method::GET, &path(command)).await?;
     if let Some(pod) = response.headers().get(POD_HEADER).and_then(|v| v.to_str().ok())
-        && verb.object.contains("deploy")
+        && command.object.contains("deploy")
     {
         output::say(&format!("from pod/{pod}"));
     }
@@ -49,22 +49,22 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|e| Error::ours(format!("the log broke off: {e}")))?;
         if let Ok(data) = frame.into_data() {
-            lines.push(verb.common.output, &data)?;
+            lines.push(command.common.output, &data)?;
         }
     }
-    lines.end(verb.common.output)
+    lines.end(command.common.output)
 }
 
-fn path(verb: &Verb) -> String {
-    let (object, namespace) = (quoted(&verb.object), quoted(&verb.namespace));
+fn path(command: &Command) -> String {
+    let (object, namespace) = (quoted(&command.object), quoted(&command.namespace));
     let mut path = format!("/mainstay/v1/logs?object={object}&namespace={namespace}");
-    if let Some(container) = &verb.container {
+    if let Some(container) = &command.container {
         path += &format!("&container={}", quoted(container));
     }
-    if let Some(lines) = verb.tail {
+    if let Some(lines) = command.tail {
         path += &format!("&tailLines={lines}");
     }
-    path + &format!("&follow={}&previous={}", verb.follow, verb.previous)
+    path + &format!("&follow={}&previous={}", command.follow, command.previous)
 }
 
 /// The beginning of a line whose end has not come yet.

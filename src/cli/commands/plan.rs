@@ -12,7 +12,7 @@ use crate::{
 
 /// Show the changes that a revision of the repository would make
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Branch, tag or commit of the repository that the cluster follows
     revision: String,
     /// Merge the revision into the commit that runs first, as for a plan note on a branch
@@ -22,11 +22,11 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let (revision, merged) = (quoted(&verb.revision), verb.merged);
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let (revision, merged) = (quoted(&command.revision), command.merged);
     let path = format!("/mainstay/v1/plan?revision={revision}&merged={merged}");
-    let report: PlanReport = Client::find(&verb.common)?.get(&path).await?;
-    output::print(verb.common.output, &report, plan_text)?;
+    let report: PlanReport = Client::find(&command.common)?.get(&path).await?;
+    output::print(command.common.output, &report, plan_text)?;
     match report.problems.len() {
         0 => Ok(()),
         n => Err(Error::no(format!("it would be refused: {}", count_of(n, "problem")))),

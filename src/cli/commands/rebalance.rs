@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// nodes. PodDisruptionBudgets are respected, and the next pod only moves when every workload has
 /// all its pods again.
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Print the pods that would move, without moving them
     #[arg(long)]
     dry_run: bool,
@@ -36,14 +36,15 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let client = Client::find(&verb.common)?;
-    let path = format!("/mainstay/v1/rebalance?singles={}", verb.singles);
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let client = Client::find(&command.common)?;
+    let path = format!("/mainstay/v1/rebalance?singles={}", command.singles);
     let mut report: RebalanceReport = client.get(&path).await?;
-    if !verb.dry_run {
-        report.moves = move_pods(&client, &path, report.moves.len(), verb.at_once.into()).await?;
+    if !command.dry_run {
+        report.moves =
+            move_pods(&client, &path, report.moves.len(), command.at_once.into()).await?;
     }
-    output::print(verb.common.output, &report, text::rebalance)
+    output::print(command.common.output, &report, text::rebalance)
 }
 
 /// Moves at most `most` pods, and returns the pods that moved. The server is asked again after each

@@ -25,7 +25,7 @@ const NOTHING: &str = "0000000000000000000000000000000000000000";
 /// Check a push in a pre-receive hook: print its changes, and refuse the push when the cluster
 /// would refuse it
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// The branch that the cluster follows
     #[arg(long, default_value = "main")]
     branch: String,
@@ -43,13 +43,13 @@ struct Update {
     new: CommitId,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     let lines = std::io::stdin().lock().lines().map_while(Result::ok);
-    let wanted = format!("refs/heads/{}", verb.branch);
+    let wanted = format!("refs/heads/{}", command.branch);
     let Some(update) = lines.filter_map(|line| update(&line, &wanted)).last() else {
         return Ok(());
     };
-    let plan = match judge(verb, &update).await {
+    let plan = match validate(command, &update).await {
         Ok(plan) => plan,
         Err(why) => {
             say(&format!("{why}\nit is judged once it is pushed: see mainstay status\n"));
@@ -59,7 +59,7 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
     say(&bounded(&plan_text(&plan)));
     match plan.problems.len() {
         0 => Ok(()),
-        _ if verb.warn => {
+        _ if command.warn => {
             say("the cluster will refuse this commit\n");
             Ok(())
         }
@@ -87,7 +87,7 @@ fn update(line: &str, wanted: &str) -> Option<Update> {
 }
 
 /// Asks the cluster for the plan of a push; the error says why there is no plan.
-async fn judge(verb: &Verb, update: &Update) -> Result<PlanReport, String> {
+async fn validate(command: &Command, update: &Update) -> Result<PlanReport, String> {
     let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
     let dir = path("GIT_DIR").unwrap_or_else(|| PathBuf::from("."));
     let packed = git::pack_push(
@@ -105,7 +105,7 @@ async fn judge(verb: &Verb, update: &Update) -> Result<PlanReport, String> {
     };
     let old = update.old.as_ref().map(|old| format!("&old={old}")).unwrap_or_default();
     let path = format!("/mainstay/v1/receive?new={}{old}", update.new);
-    let client = Client::find(&verb.common).map_err(|e| e.message)?;
+    let client = Client::find(&command.common).map_err(|e| e.message)?;
     client.upload(&path, pack, ANSWER_SECONDS_MAX).await.map_err(|e| e.message)
 }
 

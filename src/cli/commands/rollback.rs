@@ -12,7 +12,7 @@ use crate::{
 
 /// Roll back to the last commit whose rollout succeeded, or to a given commit
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Commit to roll back to; by default the last one whose rollout succeeded
     revision: Option<String>,
     /// Show the target and the changes, and change nothing
@@ -22,31 +22,31 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let client = Client::find(&verb.common)?;
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let client = Client::find(&command.common)?;
     let revision =
-        verb.revision.as_deref().map(|revision| format!("&revision={}", quoted(revision)));
+        command.revision.as_deref().map(|revision| format!("&revision={}", quoted(revision)));
     let path = |head: &str| {
         format!("/mainstay/v1/rollback?head={head}{}", revision.as_deref().unwrap_or_default())
     };
     let preview: RollbackReport = client.get(&path("")).await?;
     let is_rejected = preview.plan.as_ref().is_some_and(|plan| !plan.problems.is_empty());
-    if verb.dry_run {
-        output::print(verb.common.output, &preview, preview_text)?;
+    if command.dry_run {
+        output::print(command.common.output, &preview, preview_text)?;
     } else {
         output::say(preview_text(&preview).trim_end());
     }
     if is_rejected {
         return Err(Error::no("the rollback would be rejected, and nothing was changed"));
     }
-    if verb.dry_run {
+    if command.dry_run {
         return Ok(());
     }
     let report = match preview.nothing_to_do {
         Some(_) => preview,
         None => client.post(&path(&preview.commit)).await?,
     };
-    output::print(verb.common.output, &report, |report| format!("{}\n", report.commit))?;
+    output::print(command.common.output, &report, |report| format!("{}\n", report.commit))?;
     if report.nothing_to_do.is_none() {
         let state = if report.unpushed { "applied, and not pushed yet" } else { "pushed" };
         output::say(&format!("{state}; follow it with: mainstay wait --commit {}", report.commit));

@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = crate::render::BYTES_MAX as u64;
 
 /// Encrypt the values of Secrets in a manifest, so that the manifest may be committed
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Manifest to seal
     #[arg(required_unless_present = "keygen")]
     file: Option<PathBuf>,
@@ -44,8 +44,8 @@ pub(crate) struct Verb {
     dir: Option<PathBuf>,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    if let Some(path) = &verb.keygen {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    if let Some(path) = &command.keygen {
         let recipient = new_key(path)?;
         output::say(&format!(
             "the private key is in {}\n\
@@ -55,19 +55,19 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
         ));
         return output::write(format!("{recipient}\n").as_bytes());
     }
-    let file = verb.file.as_deref().ok_or_else(|| Error::yours("which file?"))?;
+    let file = command.file.as_deref().ok_or_else(|| Error::yours("which file?"))?;
     let text = read(file)?;
     let creation_rule = rules_for(file)?.unwrap_or_default();
-    let rule = match &verb.encrypted_regex {
+    let rule = match &command.encrypted_regex {
         Some(regex) => Some(Rule::encrypted_regex(regex).map_err(Error::yours)?),
         None => {
             creation_rule.rule.rule().map_err(|why| Error::yours(format!("{RULES_FILE}: {why}")))?
         }
     };
-    let recipients = match (&verb.recipients, creation_rule.recipients()) {
+    let recipients = match (&command.recipients, creation_rule.recipients()) {
         (recipients, _) if !recipients.is_empty() => recipients.clone(),
         (_, recipients) if !recipients.is_empty() => recipients,
-        _ => of_cluster(verb.dir.clone()).await?,
+        _ => of_cluster(command.dir.clone()).await?,
     };
     let now = machine::now().to_time().0.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     let path = file.to_string_lossy();
@@ -83,7 +83,7 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
         Fault::Recipient(_) => Error::yours(fault.to_string())
             .hint("give one with --recipient, or name it in .sops.yaml"),
     })?;
-    if !verb.in_place {
+    if !command.in_place {
         return output::write(sealed.as_bytes());
     }
     write_back(file, &sealed)?;
@@ -268,7 +268,7 @@ stores: {yaml: {indent: 2}}
         let dir = tempfile::tempdir().unwrap();
         let key = dir.path().join("age.key");
         let recipient = new_key(&key).unwrap();
-        assert_eq!(new_key(&key).unwrap_err().kind, crate::cli::Kind::You);
+        assert_eq!(new_key(&key).unwrap_err().kind, crate::cli::Kind::Usage);
         std::fs::create_dir_all(dir.path().join("apps/web")).unwrap();
         let write = |path: &str, text: &str| std::fs::write(dir.path().join(path), text).unwrap();
         write(RULES_FILE, "creation_rules: [{age: age1far}]");
@@ -282,7 +282,7 @@ stores: {yaml: {indent: 2}}
             "apiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {a: hunter2}\n",
         )
         .unwrap();
-        let verb = Verb {
+        let command = Command {
             file: Some(file.clone()),
             in_place: true,
             recipients: Vec::new(),
@@ -290,7 +290,7 @@ stores: {yaml: {indent: 2}}
             keygen: None,
             dir: None,
         };
-        tokio::runtime::Runtime::new().unwrap().block_on(run(&verb)).unwrap();
+        tokio::runtime::Runtime::new().unwrap().block_on(run(&command)).unwrap();
         let sealed = std::fs::read_to_string(&file).unwrap();
         assert!(sealed.contains(&recipient) && !sealed.contains("hunter2"), "{sealed}");
         let keyring = sops::Keyring::parse(&std::fs::read_to_string(&key).unwrap()).unwrap();

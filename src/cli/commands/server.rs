@@ -33,7 +33,7 @@ const READY_SECONDS_MAX: u64 = 60;
 
 /// Run a control-plane server
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Folder of the server: keys, log, mirror
     #[arg(long, env = "MAINSTAY_DIR", global = true)]
     dir: Option<PathBuf>,
@@ -45,11 +45,11 @@ pub(crate) struct Verb {
     #[arg(long)]
     accept_loss: bool,
     #[command(subcommand)]
-    verb: Option<ServerVerb>,
+    subcommand: Option<ServerSubcommand>,
 }
 
 #[derive(clap::Subcommand, Debug)]
-enum ServerVerb {
+enum ServerSubcommand {
     /// Join the servers of a cluster and run
     Join {
         /// Address and port of a server of the cluster
@@ -90,24 +90,24 @@ enum ServerVerb {
     },
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
-    let dir = crate::cli::cluster_dir(verb.dir.as_deref())?;
-    match &verb.verb {
-        Some(ServerVerb::Stop) => {
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let dir = crate::cli::cluster_dir(command.dir.as_deref())?;
+    match &command.subcommand {
+        Some(ServerSubcommand::Stop) => {
             return match background::stop(&dir, PID)? {
                 true => Ok(()),
                 false => Err(Error::no(format!("no server runs in {}", dir.display()))),
             };
         }
-        Some(ServerVerb::List { output }) => {
+        Some(ServerSubcommand::List { output }) => {
             let common = Common { dir: Some(dir), output: *output };
             return machine::runtime()?.block_on(members::list(&common));
         }
-        Some(ServerVerb::Remove { server, output }) => {
+        Some(ServerSubcommand::Remove { server, output }) => {
             let common = Common { dir: Some(dir), output: *output };
             return machine::runtime()?.block_on(members::remove(&common, server));
         }
-        Some(ServerVerb::Join { server, token, ca_hash, advertise, config, replace }) => {
+        Some(ServerSubcommand::Join { server, token, ca_hash, advertise, config, replace }) => {
             let mut own = match config {
                 Some(path) => read_config(path)?,
                 None => ServerConfig::default(),
@@ -118,15 +118,15 @@ pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
         }
         None => {}
     }
-    if verb.detach {
+    if command.detach {
         let mut args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];
-        if verb.accept_loss {
+        if command.accept_loss {
             args.push("--accept-loss".into());
         }
         return background::detach(&dir, "server.log", &args);
     }
     crate::cli::daemon::log::start();
-    machine::runtime()?.block_on(serve(&dir, verb.accept_loss))
+    machine::runtime()?.block_on(serve(&dir, command.accept_loss))
 }
 
 /// Runs the server of a folder until the process is asked to end.
@@ -189,7 +189,7 @@ async fn serve(dir: &Path, accept_loss: bool) -> Result<(), Error> {
             server.stop().await;
             return Err(Error::ours(why));
         }
-        () = kubeconfig::keep_admin(dir, &own, renewals) => {}
+        () = kubeconfig::renew_admin(dir, &own, renewals) => {}
     }
     tracing::info!(event = "stopping");
     server.stop().await;

@@ -16,7 +16,7 @@ const SHORTEN_MAX: Duration = Duration::from_secs(300);
 
 /// Run random simulated clusters and look for a broken guarantee
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -32,18 +32,18 @@ pub(crate) struct Verb {
     hours: Option<f64>,
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
     let not_a_time =
-        |_| Error::yours(format!("--minutes {} is not a length of time", verb.minutes));
-    let each = Duration::try_from_secs_f64(verb.minutes * 60.0).map_err(not_a_time)?;
-    if let Some(hours) = verb.hours {
-        return run_for(verb, each, hours);
+        |_| Error::yours(format!("--minutes {} is not a length of time", command.minutes));
+    let each = Duration::try_from_secs_f64(command.minutes * 60.0).map_err(not_a_time)?;
+    if let Some(hours) = command.hours {
+        return run_for(command, each, hours);
     }
-    for seed in verb.seed..verb.seed.saturating_add(verb.seeds) {
+    for seed in command.seed..command.seed.saturating_add(command.seeds) {
         match sim::random(seed, each, None) {
             Ok(summary) => output::write(format!("{summary}\n").as_bytes())?,
             Err(failure) => {
-                let again = format!("mainstay sim --seed {seed} --minutes {}", verb.minutes);
+                let again = format!("mainstay sim --seed {seed} --minutes {}", command.minutes);
                 let text = format!("{failure}\n\nthe last steps:\n{}", failure.steps());
                 return Err(Error::no(text).hint(format!("again: {again}")));
             }
@@ -61,7 +61,7 @@ struct Total {
     coverage: Coverage,
 }
 
-fn run_for(verb: &Verb, each: Duration, hours: f64) -> Result<(), Error> {
+fn run_for(command: &Command, each: Duration, hours: f64) -> Result<(), Error> {
     let begun = Instant::now();
     let span = Duration::try_from_secs_f64(hours * 3600.0).ok();
     let end = span.and_then(|span| begun.checked_add(span));
@@ -73,7 +73,7 @@ fn run_for(verb: &Verb, each: Duration, hours: f64) -> Result<(), Error> {
             let seed = {
                 let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
                 total.seeds += 1;
-                verb.seed.saturating_add(total.seeds - 1)
+                command.seed.saturating_add(total.seeds - 1)
             };
             let ended = sim::random(seed, each, None);
             if let Err(failure) = &ended {

@@ -12,7 +12,7 @@ use crate::{
 
 /// Show the state of the cluster and the commit that it runs
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Show only the faults in this namespace, which needs rights in it alone
     #[arg(short, long)]
     namespace: Option<String>,
@@ -20,9 +20,9 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let query = verb.namespace.as_ref().map(|name| format!("?namespace={}", quoted(name)));
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let query = command.namespace.as_ref().map(|name| format!("?namespace={}", quoted(name)));
     let path = format!("/mainstay/v1/status{}", query.unwrap_or_default());
-    let status: ClusterStatus = Client::find(&verb.common)?.get(&path).await?;
-    output::print(verb.common.output, &status, text::status)
+    let status: ClusterStatus = Client::find(&command.common)?.get(&path).await?;
+    output::print(command.common.output, &status, text::status)
 }

@@ -15,13 +15,13 @@ const SERVER_SECONDS: i64 = 600;
 
 /// Make tokens with which machines join
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     #[command(subcommand)]
-    verb: TokenVerb,
+    subcommand: TokenSubcommand,
 }
 
 #[derive(clap::Subcommand, Debug)]
-enum TokenVerb {
+enum TokenSubcommand {
     /// Make a token and print the command with which a machine joins
     Create {
         /// Machine that may join with the token; a server gets the keys of the cluster
@@ -73,16 +73,16 @@ impl JoinParts {
     /// The command for the machine that joins.
     pub(crate) fn line(&self) -> String {
         let Self { server, token, ca_hash, role } = self;
-        let (whom, verb) = match role {
+        let (whom, subcommand) = match role {
             Role::Node => ("on a node:          ", "agent"),
             Role::Server => ("on another server:  ", "server"),
         };
-        format!("{whom} mainstay {verb} join {server} --token {token} --ca-hash {ca_hash}\n")
+        format!("{whom} mainstay {subcommand} join {server} --token {token} --ca-hash {ca_hash}\n")
     }
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let TokenVerb::Create { role, ttl_seconds, joins, common } = &verb.verb;
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let TokenSubcommand::Create { role, ttl_seconds, joins, common } = &command.subcommand;
     let usual = match role {
         For::Node => NODE_SECONDS,
         For::Server => SERVER_SECONDS,

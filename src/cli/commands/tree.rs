@@ -7,7 +7,7 @@ use crate::{
 
 /// Show the commit that runs, its objects, and the objects that these control, down to the pods
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     #[command(flatten)]
     common: Common,
     /// Print a drawing, as an SVG file, instead of text
@@ -15,10 +15,10 @@ pub(crate) struct Verb {
     svg: bool,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let report: TreeReport = Client::find(&verb.common)?.get("/mainstay/v1/tree").await?;
-    if verb.svg {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let report: TreeReport = Client::find(&command.common)?.get("/mainstay/v1/tree").await?;
+    if command.svg {
         return output::write(tree_svg(&report).as_bytes());
     }
-    output::print(verb.common.output, &report, tree_text)
+    output::print(command.common.output, &report, tree_text)
 }

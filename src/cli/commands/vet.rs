@@ -14,7 +14,7 @@ use crate::{
 
 /// Check the manifests of a folder as the cluster would, without a cluster
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Folder that the cluster would read
     dir: PathBuf,
     /// Namespace that the cluster has but the folder does not; may be given several times
@@ -40,9 +40,9 @@ pub(crate) struct VetReport {
     pub(crate) warnings: Vec<Problem>,
 }
 
-pub(crate) fn run(verb: &Verb) -> Result<(), Error> {
-    let report = vet(&verb.dir, &verb.live_namespaces)?;
-    output::print(verb.output, &report, text::vet)?;
+pub(crate) fn run(command: &Command) -> Result<(), Error> {
+    let report = vet(&command.dir, &command.live_namespaces)?;
+    output::print(command.output, &report, text::vet)?;
     match report.problems.len() {
         0 => Ok(()),
         n => Err(Error::no(count_of(n, "problem"))),

@@ -26,7 +26,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(500);
 
 /// Wait until a commit, or a later commit, is healthy
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// The full id of the commit
     #[arg(long)]
     commit: String,
@@ -43,22 +43,22 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let commit = CommitId::parse(&verb.commit).ok_or_else(|| {
-        Error::yours(format!("{:?} is not a full commit id", verb.commit))
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let commit = CommitId::parse(&command.commit).ok_or_else(|| {
+        Error::yours(format!("{:?} is not a full commit id", command.commit))
             .hint("git rev-parse prints it: mainstay wait --commit $(git rev-parse HEAD)")
     })?;
-    let client = Client::find(&verb.common)?;
+    let client = Client::find(&command.common)?;
     let progress = Progress::begin(&format!("waiting for {}", commit.short()));
-    let report = until(&client, &commit, verb, &progress).await;
+    let report = until(&client, &commit, command, &progress).await;
     drop(progress);
     let report = report?;
-    output::print(verb.common.output, &report, text::wait)?;
+    output::print(command.common.output, &report, text::wait)?;
     match report.outcome {
         WaitOutcome::Healthy => Ok(()),
         WaitOutcome::Failed => Err(Error::no(text::why_not(&report))),
         WaitOutcome::Pending => {
-            let time = verb.timeout.as_secs();
+            let time = command.timeout.as_secs();
             Err(Error::no(format!("not healthy within {time}s: {}", text::why_not(&report))))
         }
     }
@@ -69,10 +69,10 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
 async fn until(
     client: &Client,
     commit: &CommitId,
-    verb: &Verb,
+    command: &Command,
     progress: &Progress,
 ) -> Result<WaitReport, Error> {
-    let Verb { source, timeout, rollout, .. } = verb;
+    let Command { source, timeout, rollout, .. } = command;
     let end = Instant::now() + *timeout;
     let mut retry = tokio::time::interval(RETRY_EVERY);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -93,7 +93,7 @@ async fn until(
                 let pulls = pulls::under_way(client).await.unwrap_or_default();
                 progress.say(&obstacle(&report, &pulls));
             }
-            Err(error) if error.kind != Kind::We => return Err(error),
+            Err(error) if error.kind != Kind::Failure => return Err(error),
             Err(error) if over => {
                 let message = format!("not healthy within {}s: {error}", timeout.as_secs());
                 return Err(Error { kind: Kind::No, message, hint: error.hint });

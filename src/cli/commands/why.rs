@@ -12,7 +12,7 @@ use crate::{
 
 /// Explain the state of an object, from its containers to the line of the file and its author
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Kind and name: deployment/web, pod/web-1, svc/web, node/n1
     object: String,
     /// Namespace of the object
@@ -34,16 +34,16 @@ pub(crate) struct Verb {
     common: Common,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let (object, namespace) = (quoted(&verb.object), quoted(&verb.namespace));
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let (object, namespace) = (quoted(&command.object), quoted(&command.namespace));
     let mut path = format!("/mainstay/v1/why?object={object}&namespace={namespace}");
-    if let Some(to) = &verb.to {
-        path += &format!("&to={}&protocol={}", quoted(to), quoted(&verb.protocol));
-        let port = verb.port.map(|port| format!("&port={port}"));
-        let namespace = verb.to_namespace.as_deref();
+    if let Some(to) = &command.to {
+        path += &format!("&to={}&protocol={}", quoted(to), quoted(&command.protocol));
+        let port = command.port.map(|port| format!("&port={port}"));
+        let namespace = command.to_namespace.as_deref();
         let namespace = namespace.map(|name| format!("&toNamespace={}", quoted(name)));
         path.extend(port.into_iter().chain(namespace));
     }
-    let steps: Vec<WhyStep> = Client::find(&verb.common)?.get(&path).await?;
-    output::print(verb.common.output, &steps, |steps| text::why(steps))
+    let steps: Vec<WhyStep> = Client::find(&command.common)?.get(&path).await?;
+    output::print(command.common.output, &steps, |steps| text::why(steps))
 }

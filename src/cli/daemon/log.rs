@@ -1,4 +1,4 @@
-//! Log lines on stderr, for verbs that run until they are stopped.
+//! Log lines on stderr, for subcommands that run until they are stopped.
 
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
 

@@ -16,7 +16,7 @@ pub(crate) const VARIABLE: &str = "MAINSTAY_LOG_FILE";
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
 /// The bytes between two looks at the file's size.
-const LOOK_BYTES: usize = 64 << 10;
+const CHECK_BYTES: usize = 64 << 10;
 
 /// Opens a log to append to it.
 pub(crate) fn open(path: &Path) -> io::Result<fs::File> {
@@ -42,7 +42,8 @@ impl Write for Stderr {
         {
             writeln!(io::stderr(), "{} cannot be begun again: {error}", path.display())?;
         }
-        self.unchecked = Some(self.unchecked + line.len()).filter(|n| *n < LOOK_BYTES).unwrap_or(0);
+        self.unchecked =
+            Some(self.unchecked + line.len()).filter(|n| *n < CHECK_BYTES).unwrap_or(0);
         io::stderr().write_all(line).map(|()| line.len())
     }
 

@@ -1,4 +1,4 @@
-//! The machine that the verbs run on.
+//! The machine that the subcommands run on.
 
 use std::{net::SocketAddr, path::Path};
 
@@ -51,7 +51,7 @@ pub(crate) fn of_server(facts: &MachineFacts) -> ServerMachine {
     ServerMachine { node: name, ip, port, info, cpu_milli, memory_bytes }
 }
 
-/// The runtime in which a verb runs its tasks.
+/// The runtime in which a subcommand runs its tasks.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
     tokio::runtime::Runtime::new().map_err(|e| Error::ours(format!("no runtime: {e}")))
 }

@@ -1,5 +1,5 @@
-//! Shows that a long verb is at work: a moving line on a terminal, and elsewhere a line for each
-//! step.
+//! Shows that a long subcommand is at work: a moving line on a terminal, and elsewhere a line for
+//! each step.
 
 use std::{io::IsTerminal as _, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::cli::output;
 /// Time between two movements of the line.
 const TICK: Duration = Duration::from_millis(200);
 
-/// The progress of one verb, on stderr. The line goes away when this is dropped.
+/// The progress of one subcommand, on stderr. The line goes away when this is dropped.
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
@@ -48,7 +48,7 @@ impl Progress {
         Self(bar)
     }
 
-    /// Says what the verb waits for now.
+    /// Says what the subcommand waits for now.
     pub(crate) fn say(&self, text: &str) {
         let text = &*crate::model::text::printable(text);
         if self.0.message() == text {

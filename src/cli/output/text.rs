@@ -1,5 +1,5 @@
-//! The text that verbs print for people, made by pure functions from the values that `-o json`
-//! prints.
+//! The text that subcommands print for people, made by pure functions from the values that
+//! `-o json` prints.
 
 use crate::{
     apiserver::cli_routes::CheckLine,

@@ -1,4 +1,4 @@
-//! The man pages: one for the program, and one for each verb.
+//! The man pages: one for the program, and one for each subcommand.
 
 use std::{collections::BTreeMap, io};
 
@@ -35,13 +35,13 @@ pub(super) fn pages(cli: &Command) -> io::Result<BTreeMap<String, Vec<u8>>> {
     Ok(pages)
 }
 
-/// Adds the page of a verb, and those of the verbs below it.
-fn add(verb: &Command, source: &str, pages: &mut BTreeMap<String, Vec<u8>>) -> io::Result<()> {
-    let man = Man::new(verb.clone()).source(source).manual("mainstay");
+/// Adds the page of a subcommand, and those of the subcommands below it.
+fn add(command: &Command, source: &str, pages: &mut BTreeMap<String, Vec<u8>>) -> io::Result<()> {
+    let man = Man::new(command.clone()).source(source).manual("mainstay");
     let mut page = Vec::new();
     man.render(&mut page)?;
-    let name = verb.get_bin_name().unwrap_or_default();
-    let mut examples = reference::examples(verb, name).peekable();
+    let name = command.get_bin_name().unwrap_or_default();
+    let mut examples = reference::examples(command, name).peekable();
     if examples.peek().is_some() {
         let mut section = Roff::new();
         section.control("SH", ["EXAMPLES"]).control("nf", []);
@@ -52,6 +52,6 @@ fn add(verb: &Command, source: &str, pages: &mut BTreeMap<String, Vec<u8>>) -> i
         section.to_writer(&mut page)?;
     }
     pages.insert(man.get_filename(), page);
-    let mut verbs = verb.get_subcommands().filter(|verb| !verb.is_hide_set());
-    verbs.try_for_each(|verb| add(verb, source, pages))
+    let mut subcommands = command.get_subcommands().filter(|command| !command.is_hide_set());
+    subcommands.try_for_each(|command| add(command, source, pages))
 }

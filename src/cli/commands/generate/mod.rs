@@ -6,7 +6,6 @@ mod settings;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use clap::Command;
 use clap_complete::aot::{self, Generator, Shell};
 use serde_json::Value;
 
@@ -24,7 +23,7 @@ use crate::{
 
 /// Write reference pages, schemas, man pages and more from the program itself
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     /// Pages or files to write
     what: What,
     /// Folder for files, such as schemas; pages go to stdout
@@ -56,17 +55,17 @@ enum What {
     GatewayCrds,
 }
 
-pub(crate) fn run(verb: &Verb, cli: &Command) -> Result<(), Error> {
-    match verb.what {
+pub(crate) fn run(command: &Command, cli: &clap::Command) -> Result<(), Error> {
+    match command.what {
         What::Schemas => {
             let schemas = schemas().into_iter().map(|(name, schema)| (name, pretty(&schema)));
-            write(verb, "schemas", schemas)
+            write(command, "schemas", schemas)
         }
-        What::ConfigurationFiles => write(verb, "configuration", settings::files()),
+        What::ConfigurationFiles => write(command, "configuration", settings::files()),
         What::Man => {
-            write(verb, "man", manual::pages(cli).map_err(|e| Error::ours(e.to_string()))?)
+            write(command, "man", manual::pages(cli).map_err(|e| Error::ours(e.to_string()))?)
         }
-        What::Completions => write(verb, "completions", completions(cli)),
+        What::Completions => write(command, "completions", completions(cli)),
         What::GatewayCrds => output::write(gateway_crds()?.as_bytes()),
         What::Metrics => output::write(report::metrics::reference().as_bytes()),
         What::Cli => output::write(reference::command_line(cli).as_bytes()),
@@ -84,11 +83,11 @@ fn gateway_crds() -> Result<String, Error> {
 
 /// Writes files, by name, into the folder of `--to` or else into `usual`.
 fn write(
-    verb: &Verb,
+    command: &Command,
     usual: &str,
     files: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<[u8]>)>,
 ) -> Result<(), Error> {
-    let dir = verb.to.clone().unwrap_or_else(|| PathBuf::from(usual));
+    let dir = command.to.clone().unwrap_or_else(|| PathBuf::from(usual));
     let wrong = |e: std::io::Error| Error::yours(format!("{}: {e}", dir.display()));
     std::fs::create_dir_all(&dir).map_err(wrong)?;
     for (name, content) in files {
@@ -97,8 +96,9 @@ fn write(
     Ok(())
 }
 
-/// The scripts by which shells complete verbs and options, by the names that the shells look for.
-fn completions(cli: &Command) -> impl Iterator<Item = (String, Vec<u8>)> {
+/// The scripts by which shells complete subcommands and options, by the names that the shells look
+/// for.
+fn completions(cli: &clap::Command) -> impl Iterator<Item = (String, Vec<u8>)> {
     [Shell::Bash, Shell::Zsh, Shell::Fish].into_iter().map(|shell| {
         let (mut cli, mut script) = (cli.clone(), Vec::new());
         aot::generate(shell, &mut cli, "mainstay", &mut script);
@@ -111,8 +111,8 @@ pub(crate) fn pretty(schema: &Value) -> String {
     format!("{schema:#}\n")
 }
 
-/// All schemas by file name: the kinds, the files of the status branch, the answers of verbs, and
-/// the configuration files.
+/// All schemas by file name: the kinds, the files of the status branch, the answers of subcommands,
+/// and the configuration files.
 pub(crate) fn schemas() -> BTreeMap<String, Value> {
     let mut all = kinds::schemas();
     let own = [

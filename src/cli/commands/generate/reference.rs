@@ -9,7 +9,7 @@ use crate::{
     kinds::{self, KindInfo},
 };
 
-/// An example call of each verb.
+/// An example call of each subcommand.
 pub(crate) const EXAMPLES: [&str; 46] = [
     "mainstay dev --detach",
     "mainstay dev stop --clean",
@@ -59,7 +59,7 @@ pub(crate) const EXAMPLES: [&str; 46] = [
     "mainstay generate schemas --to schemas",
 ];
 
-/// The exit codes of all verbs.
+/// The exit codes of all subcommands.
 pub(crate) const EXIT_CODES: [(u8, &str); 4] = [
     (0, "done"),
     (1, "negative result"),
@@ -67,7 +67,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 4] = [
     (3, "internal or network failure"),
 ];
 
-/// Options that are described once at the top of the page instead of below each verb.
+/// Options that are described once at the top of the page instead of below each subcommand.
 const COMMON: [&str; 2] = ["dir", "output"];
 
 /// The text of `docs/cli.md`.
@@ -82,13 +82,13 @@ pub(crate) fn command_line(cli: &Command) -> String {
     if let Some(asking) = cli.find_subcommand("status") {
         asking.get_arguments().filter(|a| is_common(a)).for_each(|a| option(a, &mut page));
     }
-    for verb in cli.get_subcommands().filter(|verb| !verb.is_hide_set()) {
-        section(verb, "mainstay", &mut page);
+    for command in cli.get_subcommands().filter(|command| !command.is_hide_set()) {
+        section(command, "mainstay", &mut page);
     }
     page
 }
 
-/// Whether an option has the same meaning at every verb that asks a cluster.
+/// Whether an option has the same meaning at every subcommand that asks a cluster.
 fn is_common(argument: &Arg) -> bool {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
     let is_folder_of_cluster = help.contains("~/.mainstay when absent");
@@ -96,33 +96,36 @@ fn is_common(argument: &Arg) -> bool {
         && (argument.get_id() == "output" || is_folder_of_cluster)
 }
 
-/// The example calls of a verb with this whole name, without those of the verbs below it.
+/// The example calls of a subcommand with this whole name, without those of the subcommands below
+/// it.
 pub(crate) fn examples<'a>(
-    verb: &'a Command,
+    command: &'a Command,
     name: &'a str,
 ) -> impl Iterator<Item = &'static str> + 'a {
     EXAMPLES.into_iter().filter(move |example| {
         let Some(rest) = example.strip_prefix(name) else { return false };
-        let has_verbs =
-            rest.split_whitespace().next().is_some_and(|word| verb.find_subcommand(word).is_some());
-        (rest.is_empty() || rest.starts_with(' ')) && !has_verbs
+        let has_subcommands = rest
+            .split_whitespace()
+            .next()
+            .is_some_and(|word| command.find_subcommand(word).is_some());
+        (rest.is_empty() || rest.starts_with(' ')) && !has_subcommands
     })
 }
 
-fn section(verb: &Command, parent: &str, page: &mut String) {
-    let name = format!("{parent} {}", verb.get_name());
-    let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
+fn section(command: &Command, parent: &str, page: &mut String) {
+    let name = format!("{parent} {}", command.get_name());
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     *page += &format!("\n## {name}\n\n{about}\n");
-    if let Some(example) = examples(verb, &name).next() {
+    if let Some(example) = examples(command, &name).next() {
         *page += &format!("\n```sh\n{example}\n```\n");
     }
-    let options = verb.get_arguments().filter(|a| a.get_id() != "help" && !is_common(a));
+    let options = command.get_arguments().filter(|a| a.get_id() != "help" && !is_common(a));
     let options: Vec<&Arg> = options.collect();
     if !options.is_empty() {
         page.push('\n');
     }
     options.into_iter().for_each(|argument| option(argument, page));
-    for inner in verb.get_subcommands() {
+    for inner in command.get_subcommands() {
         section(inner, &name, page);
     }
 }
@@ -260,7 +263,7 @@ fn file<T: schemars::JsonSchema + Serialize + Default>(
     let defaults = serde_json::to_value(T::default()).unwrap_or_default();
     *page += &format!("\n## {name}\n\n```yaml\n# {name}\n{example}```\n\n");
     *page += "| field | default | meaning |\n|---|---|---|\n";
-    rows(&schema, &schema, ("", Some(&defaults)), page);
+    rows(&schema, &schema, "", Some(&defaults), page);
 }
 
 /// A field of a configuration file, as the schema of the file describes the field.
@@ -303,7 +306,7 @@ pub(crate) fn fields<'a>(
 
 /// The rows of an object's fields, each followed by the rows of its own fields. `path` and
 /// `default` are the path and the default value of the object.
-fn rows(root: &Value, here: &Value, (path, default): (&str, Option<&Value>), page: &mut String) {
+fn rows(root: &Value, here: &Value, path: &str, default: Option<&Value>, page: &mut String) {
     for field in fields(root, here, default) {
         let path = format!("{path}{}", field.name);
         let shown = match field.default {
@@ -317,7 +320,7 @@ fn rows(root: &Value, here: &Value, (path, default): (&str, Option<&Value>), pag
         *page += &format!("| `{path}` | {shown} | {} |\n", field.meaning.replace('|', "\\|"));
         if let Some(inner) = field.inner {
             let below = if field.is_list { format!("{path}[].") } else { format!("{path}.") };
-            rows(root, inner, (&below, field.default.filter(|value| value.is_object())), page);
+            rows(root, inner, &below, field.default.filter(|value| value.is_object()), page);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The lines of each list, from the JSON that the other verbs print: pure.
+//! The lines of each list, from the JSON that the other subcommands print: pure.
 
 use serde::Deserialize;
 use serde_json::Value;

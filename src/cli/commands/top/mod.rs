@@ -1,6 +1,6 @@
 //! `mainstay top`: the cluster in a terminal, live.
 //!
-//! In: keys, and the cluster's answers to the requests of the other verbs; the event stream
+//! In: keys, and the cluster's answers to the requests of the other subcommands; the event stream
 //! `/mainstay/v1/changes` says when to ask again, so that a quiet cluster costs nothing. Out: the
 //! screen. One loop waits for an [`Event`] and draws; [`lines`], [`screen`] and [`draw`] are pure.
 
@@ -44,7 +44,7 @@ const EVENTS_MAX: usize = 64;
 
 /// Watch commits, workloads, pods and nodes in the terminal
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     #[command(flatten)]
     access: Access,
 }
@@ -70,12 +70,12 @@ enum Event {
     End,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
         return Err(Error::yours("`mainstay top` needs a terminal")
             .hint("`mainstay status -o json` and `mainstay tree -o json` are for programs"));
     }
-    let client = Arc::new(verb.access.client()?);
+    let client = Arc::new(command.access.client()?);
     // A cluster that does not answer is reported before the screen changes.
     client.find_servers().await?;
     let (events, inbox) = mpsc::channel(EVENTS_MAX);

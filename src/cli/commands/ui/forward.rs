@@ -42,7 +42,7 @@ impl Servers {
     pub(super) async fn of(client: Client) -> Result<Self, Error> {
         match client.find_servers().await {
             // The user may not see the servers, and has to do with one.
-            Err(error) if error.kind != Kind::You => Err(error),
+            Err(error) if error.kind != Kind::Usage => Err(error),
             _ => Ok(Self(client)),
         }
     }

@@ -43,7 +43,7 @@ impl Guard {
     }
 
     /// Decides on a request.
-    pub(super) fn judge(&self, uri: &Uri, headers: &HeaderMap) -> Verdict {
+    pub(super) fn validate(&self, uri: &Uri, headers: &HeaderMap) -> Verdict {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
         // Another name that leads to this machine would make the page of that name the owner of
         // these answers (DNS rebinding).
@@ -84,27 +84,27 @@ mod tests {
     const HOST: (&str, &str) = ("host", "ab12.localhost:8001");
     const COOKIE: (&str, &str) = ("cookie", "theme=dark; mainstay-8001=s3cret");
 
-    fn judge(uri: &str, sent: &[(&'static str, &'static str)]) -> Verdict {
+    fn validate(uri: &str, sent: &[(&'static str, &'static str)]) -> Verdict {
         let name = "ab12.localhost".to_owned();
         let guard = Guard { name, port: 8001, key: "s3cret".to_owned() };
         let mut headers = HeaderMap::new();
         for (name, value) in sent {
             headers.append(*name, value.parse().unwrap());
         }
-        guard.judge(&uri.parse().unwrap(), &headers)
+        guard.validate(&uri.parse().unwrap(), &headers)
     }
 
     fn is_refused(uri: &str, sent: &[(&'static str, &'static str)]) -> bool {
-        matches!(judge(uri, sent), Verdict::Refuse(_))
+        matches!(validate(uri, sent), Verdict::Refuse(_))
     }
 
     #[test]
     fn the_browser_of_the_user_gets_in() {
-        assert_eq!(judge("/?key=s3cret", &[HOST]), Verdict::Enter);
-        assert_eq!(judge("/ui/", &[HOST, COOKIE]), Verdict::Forward);
-        assert_eq!(judge("/ui/", &[("host", "127.0.0.1:8001"), COOKIE]), Verdict::Forward);
+        assert_eq!(validate("/?key=s3cret", &[HOST]), Verdict::Enter);
+        assert_eq!(validate("/ui/", &[HOST, COOKIE]), Verdict::Forward);
+        assert_eq!(validate("/ui/", &[("host", "127.0.0.1:8001"), COOKIE]), Verdict::Forward);
         let page = [HOST, COOKIE, ("sec-fetch-site", "same-origin")];
-        assert_eq!(judge("/mainstay/v1/status", &page), Verdict::Forward);
+        assert_eq!(validate("/mainstay/v1/status", &page), Verdict::Forward);
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod guard;
 
 use std::{
     io::Write as _,
-    process::{Command, Stdio},
+    process::{self, Stdio},
     sync::Arc,
 };
 
@@ -30,7 +30,7 @@ use crate::cli::{Error, client::access::Access, daemon::machine, output};
 
 /// Open the cluster's web page in the browser
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     #[command(flatten)]
     access: Access,
     /// Port on 127.0.0.1; a free one when absent
@@ -41,14 +41,17 @@ pub(crate) struct Verb {
     no_browser: bool,
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    let servers = Servers::of(verb.access.client()?).await?;
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    let servers = Servers::of(command.access.client()?).await?;
     let taken = |e: std::io::Error| {
-        Error::yours(format!("cannot listen on 127.0.0.1:{}: {e}", verb.port.unwrap_or_default()))
-            .hint("choose another --port, or leave it out")
+        Error::yours(format!(
+            "cannot listen on 127.0.0.1:{}: {e}",
+            command.port.unwrap_or_default()
+        ))
+        .hint("choose another --port, or leave it out")
     };
     let listener =
-        TcpListener::bind(("127.0.0.1", verb.port.unwrap_or_default())).await.map_err(taken)?;
+        TcpListener::bind(("127.0.0.1", command.port.unwrap_or_default())).await.map_err(taken)?;
     let port = listener.local_addr().map_err(taken)?.port();
     let stop = machine::terminated().map_err(|e| Error::ours(e.to_string()))?;
     let name = format!("{:016x}.localhost", rand::random::<u64>());
@@ -56,7 +59,7 @@ pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
     let address = guard.address();
     output::write(format!("{address}\n").as_bytes())?;
     output::say("the page is open as long as this runs; Ctrl-C ends it");
-    let _opened = match verb.no_browser || !has_display() {
+    let _opened = match command.no_browser || !has_display() {
         true => None,
         false => browse(&address).map_err(|e| output::say(&format!("no browser: {e}"))).ok(),
     };
@@ -75,7 +78,7 @@ fn router(guard: Guard, servers: Servers) -> Router {
 
 async fn answer(State(state): State<Arc<(Guard, Servers)>>, request: Request) -> Response {
     let (guard, servers) = &*state;
-    match guard.judge(request.uri(), request.headers()) {
+    match guard.validate(request.uri(), request.headers()) {
         Verdict::Forward if request.uri().path() == "/" => Redirect::to("/ui/").into_response(),
         Verdict::Forward => servers.answer(request).await,
         Verdict::Enter => {
@@ -107,7 +110,7 @@ fn browse(address: &str) -> std::io::Result<NamedTempFile> {
     let mut file = tempfile::Builder::new().prefix("mainstay-").suffix(".html").tempfile()?;
     file.write_all(leading_to(address).as_bytes())?;
     let browser = std::env::var_os("BROWSER").filter(|program| !program.is_empty());
-    Command::new(browser.unwrap_or_else(|| "xdg-open".into()))
+    process::Command::new(browser.unwrap_or_else(|| "xdg-open".into()))
         .arg(file.path())
         .stdin(Stdio::null())
         .stdout(Stdio::null())

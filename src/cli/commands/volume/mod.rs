@@ -37,13 +37,13 @@ const REPORT_POLL: Duration = Duration::from_millis(200);
 
 /// List, back up, restore and undelete the data of claims
 #[derive(clap::Args, Debug)]
-pub(crate) struct Verb {
+pub(crate) struct Command {
     #[command(subcommand)]
-    verb: VolumeVerb,
+    subcommand: VolumeSubcommand,
 }
 
 #[derive(clap::Subcommand, Debug)]
-enum VolumeVerb {
+enum VolumeSubcommand {
     /// List claims with their volumes, data that belong to no claim, and the trash
     List {
         #[command(flatten)]
@@ -114,23 +114,23 @@ impl ClaimArgs {
     }
 }
 
-pub(crate) async fn run(verb: &Verb) -> Result<(), Error> {
-    match &verb.verb {
-        VolumeVerb::List { common } => {
+pub(crate) async fn run(command: &Command) -> Result<(), Error> {
+    match &command.subcommand {
+        VolumeSubcommand::List { common } => {
             let lines = list(&Client::find(common)?).await?;
             output::print(common.output, &lines, |lines| text::claims(lines))
         }
-        VolumeVerb::Backup { claim, to, recipients, common } => {
+        VolumeSubcommand::Backup { claim, to, recipients, common } => {
             backup(&Client::find(common)?, claim, to, recipients).await
         }
-        VolumeVerb::Restore { claim, from, age_key, common } => {
+        VolumeSubcommand::Restore { claim, from, age_key, common } => {
             let client = Client::find(common)?;
             let path = restore_path(find(&list(&client).await?, claim)?)?;
             let pieces = archive::pieces(archive::open(from, age_key.as_deref())?);
             let size = from.metadata().ok().map(|meta| meta.len());
             client.put_stream(&path, pieces, &Progress::copy("sent", size)).await
         }
-        VolumeVerb::Undelete { claim, id, common } => {
+        VolumeSubcommand::Undelete { claim, id, common } => {
             undelete(&Client::find(common)?, claim, id.as_deref()).await
         }
     }
