@@ -13,7 +13,7 @@ use std::{
 
 use mainstay::{
     model::Revision,
-    sim::history::{Answer, Content, Deed, History},
+    sim::history::{Answer, Content, History, Operation},
 };
 use serde_json::{Value, json};
 
@@ -77,7 +77,7 @@ impl Traffic {
 
     /// Reads an object: its JSON, or `Null` when it does not exist. `None` without an answer.
     fn read(&self, client: &Client<'_>, server: u8, name: &str) -> Option<Value> {
-        let call = self.history.lock().unwrap().begin(name, Deed::Read);
+        let call = self.history.lock().unwrap().begin(name, Operation::Read);
         let found = match client.ask(server, ("GET", &format!("{MAPS}/{name}")), None)? {
             (200, mut values) => values.pop()?,
             (404, _) => Value::Null,
@@ -108,8 +108,8 @@ impl Traffic {
             });
             let path = format!("{MAPS}/{name}");
             let request = if found.is_null() { ("POST", MAPS) } else { ("PUT", &*path) };
-            let deed = Deed::Exchange { from: content(&found), to: Some(number) };
-            let call = self.history.lock().unwrap().begin(&name, deed);
+            let operation = Operation::Exchange { from: content(&found), to: Some(number) };
+            let call = self.history.lock().unwrap().begin(&name, operation);
             let answer = match client.ask(server, request, Some(&map)) {
                 Some((200 | 201, values)) => {
                     self.acknowledged.fetch_add(1, Relaxed);

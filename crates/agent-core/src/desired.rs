@@ -24,7 +24,7 @@ pub struct DesiredState {
     /// Every object, by key.
     pub objects: Objects,
     /// The objects of an incomplete set; `None` when no set is under way.
-    coming: Option<Objects>,
+    partial: Option<Objects>,
     /// The welcome of a new cluster, while all other fields still belong to the old cluster. The
     /// new cluster replaces the old one when its first set is complete; until then, the node and
     /// its files stay as they are.
@@ -35,7 +35,7 @@ pub struct DesiredState {
 /// another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server sent generation {sent}, this node has {known} already")]
-pub struct Older {
+pub struct StaleGeneration {
     sent: Revision,
     known: Revision,
 }
@@ -43,7 +43,7 @@ pub struct Older {
 impl DesiredState {
     /// The state that was complete at a generation.
     pub fn new(generation: Revision, welcome: Option<Welcome>, objects: Objects) -> Self {
-        Self { generation, welcome, objects, coming: None, other: None }
+        Self { generation, welcome, objects, partial: None, other: None }
     }
 
     /// The cluster of the desired state; empty when there is none.
@@ -52,18 +52,18 @@ impl DesiredState {
     }
 
     /// Whether the connected server belongs to another cluster than the desired state.
-    pub fn is_elsewhere(&self) -> bool {
+    pub fn is_switching_cluster(&self) -> bool {
         self.other.is_some()
     }
 
     /// Whether the servers read a message that the first release did not have.
-    pub fn is_read(&self, message: &str) -> bool {
+    pub fn server_supports(&self, message: &str) -> bool {
         let welcome = self.other.as_ref().or(self.welcome.as_ref());
         welcome.is_some_and(|welcome| welcome.messages.iter().any(|known| known == message))
     }
 
     /// Stores the settings of the cluster; returns whether the files on disk have to change.
-    pub fn greet(&mut self, welcome: Welcome) -> bool {
+    pub fn set_welcome(&mut self, welcome: Welcome) -> bool {
         let (before, now) = (self.cluster(), welcome.cluster.as_str());
         if !before.is_empty() && !now.is_empty() && before != now {
             self.other = Some(welcome);
@@ -103,13 +103,13 @@ impl DesiredState {
 
     /// Adds one part of a set; returns whether the set is complete. Refuses an older generation of
     /// the same cluster.
-    pub fn take(&mut self, desired: AssignmentUpdate) -> Result<bool, Older> {
+    pub fn apply_update(&mut self, desired: AssignmentUpdate) -> Result<bool, StaleGeneration> {
         if desired.generation < self.generation && self.other.is_none() {
-            return Err(Older { sent: desired.generation, known: self.generation });
+            return Err(StaleGeneration { sent: desired.generation, known: self.generation });
         }
-        let mut objects = match (desired.whole, self.coming.take()) {
+        let mut objects = match (desired.whole, self.partial.take()) {
             (true, _) => Objects::default(),
-            (false, Some(coming)) => coming,
+            (false, Some(partial)) => partial,
             (false, None) => self.objects.clone(),
         };
         for key in &desired.deletes {
@@ -117,7 +117,7 @@ impl DesiredState {
         }
         objects.extend(desired.upserts);
         if desired.more {
-            self.coming = Some(objects);
+            self.partial = Some(objects);
             return Ok(false);
         }
         self.objects = objects;
@@ -149,8 +149,8 @@ impl DesiredState {
     }
 
     /// Drops an incomplete set, because its session ended.
-    pub fn drop_coming(&mut self) {
-        self.coming = None;
+    pub fn discard_partial(&mut self) {
+        self.partial = None;
         self.other = None;
     }
 }
@@ -194,27 +194,27 @@ mod tests {
     #[test]
     fn parts_count_together_or_not_at_all() {
         let mut known = DesiredState::default();
-        assert_eq!(known.take(part(5, true, false, &["a"])), Ok(true));
-        assert_eq!(known.take(part(6, true, true, &["b"])), Ok(false));
+        assert_eq!(known.apply_update(part(5, true, false, &["a"])), Ok(true));
+        assert_eq!(known.apply_update(part(6, true, true, &["b"])), Ok(false));
         assert_eq!(names(&known), ["a"]);
-        assert_eq!(known.take(part(6, false, false, &["c"])), Ok(true));
+        assert_eq!(known.apply_update(part(6, false, false, &["c"])), Ok(true));
         assert_eq!(names(&known), ["b", "c"]);
     }
 
     #[test]
     fn a_session_that_ended_leaves_no_half_set() {
         let mut known = DesiredState::default();
-        known.take(part(5, true, true, &["a"])).unwrap();
-        known.drop_coming();
-        known.take(part(6, false, false, &["b"])).unwrap();
+        known.apply_update(part(5, true, true, &["a"])).unwrap();
+        known.discard_partial();
+        known.apply_update(part(6, false, false, &["b"])).unwrap();
         assert_eq!(names(&known), ["b"]);
     }
 
     #[test]
     fn an_older_generation_is_refused() {
         let mut known = DesiredState::default();
-        known.take(part(5, true, false, &["a"])).unwrap();
-        known.take(part(4, true, false, &["b"])).unwrap_err();
+        known.apply_update(part(5, true, false, &["a"])).unwrap();
+        known.apply_update(part(4, true, false, &["b"])).unwrap_err();
         assert_eq!(names(&known), ["a"]);
     }
 
@@ -233,26 +233,26 @@ mod tests {
     #[test]
     fn another_cluster_counts_once_its_first_set_is_whole() {
         let mut known = DesiredState::default();
-        assert!(known.greet(welcome("one")));
-        assert!(!known.greet(welcome("one")), "nothing new");
-        known.take(part(50, true, false, &["a"])).unwrap();
-        assert!(!known.greet(welcome("two")));
-        assert_eq!((known.cluster(), known.is_elsewhere()), ("one", true));
-        assert_eq!(known.take(part(3, true, true, &["b"])), Ok(false));
-        known.drop_coming();
+        assert!(known.set_welcome(welcome("one")));
+        assert!(!known.set_welcome(welcome("one")), "nothing new");
+        known.apply_update(part(50, true, false, &["a"])).unwrap();
+        assert!(!known.set_welcome(welcome("two")));
+        assert_eq!((known.cluster(), known.is_switching_cluster()), ("one", true));
+        assert_eq!(known.apply_update(part(3, true, true, &["b"])), Ok(false));
+        known.discard_partial();
         assert_eq!((known.cluster(), names(&known)), ("one", vec!["a"]));
-        known.take(part(3, true, false, &["b"])).unwrap_err();
-        known.greet(welcome("two"));
-        known.take(part(3, true, true, &["b"])).unwrap();
-        assert_eq!(known.take(part(3, false, false, &["c"])), Ok(true));
+        known.apply_update(part(3, true, false, &["b"])).unwrap_err();
+        known.set_welcome(welcome("two"));
+        known.apply_update(part(3, true, true, &["b"])).unwrap();
+        assert_eq!(known.apply_update(part(3, false, false, &["c"])), Ok(true));
         assert_eq!((known.cluster(), names(&known)), ("two", vec!["b", "c"]));
         assert_eq!(known.generation, Revision(3));
-        known.take(part(2, true, false, &["b"])).unwrap_err();
+        known.apply_update(part(2, true, false, &["b"])).unwrap_err();
         // An older agent stored no name of its cluster: it stays with the cluster that certified
         // it.
         let mut nameless = DesiredState { welcome: Some(welcome("")), ..known };
-        assert!(nameless.greet(welcome("three")));
-        assert!(!nameless.is_elsewhere());
+        assert!(nameless.set_welcome(welcome("three")));
+        assert!(!nameless.is_switching_cluster());
     }
 
     #[test]
@@ -270,16 +270,16 @@ mod tests {
         };
         let pods = [pod("runs"), pod("waits"), pod("ended"), pod("gone")];
         let mut known = DesiredState::default();
-        known.greet(welcome("one"));
+        known.set_welcome(welcome("one"));
         let upserts = pods.to_vec();
-        known.take(AssignmentUpdate { upserts, ..part(1, true, false, &["a"]) }).unwrap();
+        known.apply_update(AssignmentUpdate { upserts, ..part(1, true, false, &["a"]) }).unwrap();
         let mut latest = BTreeMap::from([
             seen(&pods[0], "Running", false),
             seen(&pods[1], "Pending", false),
             seen(&pods[2], "Succeeded", false),
         ]);
         assert_eq!(known.survivors(&latest), None, "it is of this cluster");
-        known.greet(welcome("two"));
+        known.set_welcome(welcome("two"));
         assert_eq!(known.survivors(&latest), None, "one was not seen yet");
         latest.extend([seen(&pods[3], "Running", true)]);
         let brought = known.survivors(&latest).unwrap();

@@ -106,12 +106,12 @@ impl Fence {
 
     /// Notes the cluster of a server. The roster of another cluster ends here: the new cluster
     /// knows nothing of it.
-    pub fn greet(&mut self, cluster: &str) {
+    pub fn set_cluster(&mut self, cluster: &str) {
         self.roster.take_if(|roster| roster.cluster != cluster);
     }
 
     /// Notes the leader's answer to the heartbeat of this time, and the roster that came with it.
-    pub fn hear(&mut self, heartbeat: Timestamp, roster: Option<Roster>, clocks: Clocks) {
+    pub fn renew(&mut self, heartbeat: Timestamp, roster: Option<Roster>, clocks: Clocks) {
         self.contact = clocks.uptime;
         self.renewal = self.renewal.max(uptime_at(heartbeat, clocks));
         if let Some(roster) = roster {

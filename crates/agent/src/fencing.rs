@@ -117,12 +117,12 @@ impl Fencing {
 
     /// Notes the cluster of the connected server.
     pub(super) fn set_cluster(&self, cluster: &str) {
-        self.change(|fence| fence.greet(cluster));
+        self.change(|fence| fence.set_cluster(cluster));
     }
 
     /// Notes the leader's answer to a heartbeat.
     pub(super) async fn renew(&self, heartbeat: Timestamp, roster: Option<Roster>) {
-        self.change(|fence| fence.hear(heartbeat, roster, clock::both()));
+        self.change(|fence| fence.renew(heartbeat, roster, clock::both()));
         self.pass_lease().await;
     }
 

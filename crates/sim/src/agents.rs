@@ -21,9 +21,9 @@ use rand::Rng;
 
 use super::{
     defect::Defect,
-    event::Happening,
+    event::SimEvent,
     machine::{Behaviour, Ending},
-    node::{End, Node, Wants},
+    node::{AgentOutput, End, Node},
     world::World,
 };
 
@@ -58,7 +58,7 @@ impl World {
         let leading = self.leading.as_mut().filter(|_| !cut);
         let (Some(view), Some(mut hello), Some(leading)) = (view, hello, leading) else {
             let pause = node.close(clock);
-            self.schedule(self.now + pause, Happening::Dial { node: name.clone(), epoch });
+            self.schedule(self.now + pause, SimEvent::Dial { node: name.clone(), epoch });
             return;
         };
         agent.session = Some(id);
@@ -73,7 +73,7 @@ impl World {
         let welcome = leader::welcome(&view, vec!["192.0.2.1:6443".to_owned()]);
         self.send_to_agent(name, id, ToAgent::Welcome(welcome));
         let (node, session) = (name.clone(), id);
-        self.schedule(self.now + HEARTBEAT, Happening::Beat { node, session });
+        self.schedule(self.now + HEARTBEAT, SimEvent::Beat { node, session });
     }
 
     /// Closes the agent's end of a session; the agent then dials again.
@@ -85,7 +85,7 @@ impl World {
         };
         let epoch = agent.epoch;
         let pause = node.close(clock);
-        self.schedule(self.now + pause, Happening::Dial { node: name.clone(), epoch });
+        self.schedule(self.now + pause, SimEvent::Dial { node: name.clone(), epoch });
     }
 
     pub(super) fn beat(&mut self, name: &NodeName, session: u64) {
@@ -95,7 +95,7 @@ impl World {
         }
         self.send_to_server(name, session, ToServer::Heartbeat(self.clock_of(name)));
         let node = name.clone();
-        self.schedule(self.now + HEARTBEAT, Happening::Beat { node, session });
+        self.schedule(self.now + HEARTBEAT, SimEvent::Beat { node, session });
     }
 
     /// When a message arrives. Some take long, and the later ones of the session wait for them: a
@@ -115,16 +115,16 @@ impl World {
     pub(super) fn send_to_agent(&mut self, node: &NodeName, session: u64, message: ToAgent) {
         let at = self.arrival(node, session, End::Agent);
         let (node, message) = (node.clone(), Box::new(message));
-        self.schedule(at, Happening::ToAgent { node, session, message });
+        self.schedule(at, SimEvent::ToAgent { node, session, message });
     }
 
     pub(super) fn send_to_server(&mut self, node: &NodeName, session: u64, message: ToServer) {
         let at = self.arrival(node, session, End::Server);
         let (node, message) = (node.clone(), Box::new(message));
-        self.schedule(at, Happening::ToServer { node, session, message });
+        self.schedule(at, SimEvent::ToServer { node, session, message });
     }
 
-    pub(super) fn agent_hears(&mut self, name: &NodeName, session: u64, message: ToAgent) {
+    pub(super) fn deliver_to_agent(&mut self, name: &NodeName, session: u64, message: ToAgent) {
         let clock = self.clock_of(name);
         let (is_cut, takes_old) = (self.is_cut(name), self.planted == Some(Defect::OldSession));
         let Some(node) = self.nodes.get_mut(name) else { return };
@@ -132,11 +132,11 @@ impl World {
         if is_cut || node.deaf || !listens {
             return;
         }
-        let wants = node.receive(message, clock);
-        self.carry(name, wants);
+        let output = node.receive(message, clock);
+        self.perform_output(name, output);
     }
 
-    pub(super) fn server_hears(&mut self, name: &NodeName, session: u64, message: ToServer) {
+    pub(super) fn deliver_to_server(&mut self, name: &NodeName, session: u64, message: ToServer) {
         let cut = self.is_cut(name);
         let (now, uptime) = (self.now, self.clocks().uptime);
         let Some((leading, view)) = self.leads() else { return };
@@ -152,7 +152,7 @@ impl World {
         let is_awaited = leading.agents.hear(name, &message, uptime);
         let reply = leader::reply(&view, &leading.agents, name, message);
         if is_awaited {
-            self.tell_by(now);
+            self.dispatch_by(now);
             self.drive_for_agents();
         }
         match reply {
@@ -201,8 +201,8 @@ impl World {
         let Some(node) = self.nodes.get_mut(name) else { return };
         node.clock_ahead_ms += by_ms;
         let to = Timestamp(from.0 + by_ms);
-        let wants = node.apply(Event::ClockSet(ClockStep { from, to }), to);
-        self.carry(name, wants);
+        let output = node.apply(Event::ClockSet(ClockStep { from, to }), to);
+        self.perform_output(name, output);
     }
 
     pub(super) fn start_agent(&mut self, name: &NodeName) {
@@ -211,11 +211,11 @@ impl World {
         if node.agent.is_some() || !node.machine.powered {
             return;
         }
-        let wants = node.start_agent(clock);
+        let output = node.start_agent(clock);
         let epoch = node.epoch;
-        self.carry(name, wants);
+        self.perform_output(name, output);
         let after = self.latency(5);
-        self.schedule(self.now + after, Happening::Dial { node: name.clone(), epoch });
+        self.schedule(self.now + after, SimEvent::Dial { node: name.clone(), epoch });
     }
 
     pub(super) fn kill_agent(&mut self, name: &NodeName) {
@@ -257,7 +257,7 @@ impl World {
     }
 
     /// Ends a node's session on its way: what was sent and has not arrived is lost.
-    pub(super) fn tear(&mut self, name: &NodeName) {
+    pub(super) fn break_session(&mut self, name: &NodeName) {
         let agent = self.nodes.get(name).and_then(|node| node.agent.as_ref());
         if let Some(session) = agent.and_then(|agent| agent.session) {
             self.agent_closes(name, session);
@@ -280,7 +280,7 @@ impl World {
         let Some(node) = self.nodes.get(name) else { return };
         if let Some(session) = node.agent.as_ref().and_then(|a| a.session) {
             let (node, at) = (name.clone(), self.now + SILENCE_MAX);
-            self.schedule(at, Happening::Silent { node, session });
+            self.schedule(at, SimEvent::Silent { node, session });
         }
     }
 
@@ -296,32 +296,32 @@ impl World {
     }
 
     /// Carries out the effects of an agent.
-    pub(super) fn carry(&mut self, name: &NodeName, wants: Wants) {
+    pub(super) fn perform_output(&mut self, name: &NodeName, output: AgentOutput) {
         let Some(node) = self.nodes.get(name) else { return };
         let Some(agent) = &node.agent else { return };
         let (epoch, boot, hangs) = (agent.epoch, node.machine.boot, node.machine.hangs);
         let session = agent.session;
-        for effect in wants.effects {
+        for effect in output.effects {
             let took = if hangs { CALL_MAX } else { Duration::ZERO };
             let took = took + self.duration_of(&effect);
             let (node, effect) = (name.clone(), Box::new(effect));
-            self.schedule(self.now + took, Happening::Deed { node, epoch, boot, effect });
+            self.schedule(self.now + took, SimEvent::EffectDone { node, epoch, boot, effect });
         }
         if let Some(session) = session {
-            for report in wants.reports {
+            for report in output.reports {
                 self.send_to_server(name, session, report);
             }
         }
-        if wants.save {
+        if output.save {
             let after = self.latency(u64::try_from(SAVE.as_millis()).unwrap_or(200));
-            self.schedule(self.now + after, Happening::Save { node: name.clone(), epoch });
+            self.schedule(self.now + after, SimEvent::Save { node: name.clone(), epoch });
         }
-        if let Some(generation) = wants.programs {
+        if let Some(generation) = output.programs {
             let node = name.clone();
             let at = self.now + PROGRAM;
-            self.schedule(at, Happening::Programmed { node, epoch, generation });
+            self.schedule(at, SimEvent::Programmed { node, epoch, generation });
         }
-        if let Some(text) = wants.broken {
+        if let Some(text) = output.broken {
             self.fail(text);
         }
         self.tick_later(name);
@@ -357,7 +357,7 @@ impl World {
         if agent.tick_at.is_none_or(|before| at < before || before <= now) {
             agent.tick_at = Some(at);
             let epoch = agent.epoch;
-            self.schedule(at, Happening::Tick { node: name.clone(), epoch });
+            self.schedule(at, SimEvent::Tick { node: name.clone(), epoch });
         }
     }
 
@@ -369,9 +369,9 @@ impl World {
             return;
         }
         agent.tick_at = None;
-        let wants = node.apply(Event::Tick, clock);
+        let output = node.apply(Event::Tick, clock);
         self.poll_witnesses(name);
-        self.carry(name, wants);
+        self.perform_output(name, output);
     }
 
     pub(super) fn exit(&mut self, name: &NodeName, boot: u64, ending: &Ending) {
@@ -382,8 +382,8 @@ impl World {
         let Some(uid) = node.machine.end(&ending.id, ending.code, now) else { return };
         node.machine.note_last_words(ending);
         if node.agent.as_ref().is_some_and(|a| a.watches) && !node.machine.hangs {
-            let wants = node.apply(Event::Changed(uid), now);
-            self.carry(name, wants);
+            let output = node.apply(Event::Changed(uid), now);
+            self.perform_output(name, output);
         }
     }
 
@@ -402,14 +402,14 @@ impl World {
         node.machine.hangs = hangs && node.machine.powered;
         if hangs && let Some(agent) = &mut node.agent {
             agent.watches = false;
-            let wants = node.apply(Event::Disconnected, now);
-            self.carry(name, wants);
+            let output = node.apply(Event::Disconnected, now);
+            self.perform_output(name, output);
         }
     }
 
     /// Finishes an effect on a machine, and notifies the agent that requested it, if that agent
     /// still runs.
-    pub(super) fn deed(&mut self, name: &NodeName, epoch: u64, boot: u64, effect: Effect) {
+    pub(super) fn finish_effect(&mut self, name: &NodeName, epoch: u64, boot: u64, effect: Effect) {
         let now = self.clock_of(name);
         let lost = self.chaos && self.rng.random_ratio(1, 2);
         // Only the start of a container can break what is checked below.
@@ -436,16 +436,16 @@ impl World {
         {
             agent.watches = result.is_ok();
         }
-        let wants = alive.then(|| node.apply(event, now));
+        let output = alive.then(|| node.apply(event, now));
         if let Some(text) = node.machine.broken.take() {
             self.fail(text);
         }
         if let Some(ending) = ending {
             let (node, at) = (name.clone(), self.now + ending.after);
-            self.schedule(at, Happening::Exit { node, boot, ending });
+            self.schedule(at, SimEvent::Exit { node, boot, ending });
         }
-        if let Some(wants) = wants {
-            self.carry(name, wants);
+        if let Some(output) = output {
+            self.perform_output(name, output);
         }
         if starts {
             self.examine_machine(name);

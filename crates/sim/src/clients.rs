@@ -10,8 +10,8 @@ use state::{Change, Command, Expect, Op, Outcome, Part, Refusal, View};
 
 use super::{
     defect::Defect,
-    event::{Happening, Request},
-    history::{Answer, Content, Deed},
+    event::{Request, SimEvent},
+    history::{Answer, Content, Operation},
     world::World,
 };
 
@@ -78,7 +78,7 @@ impl World {
             return;
         }
         let pause = self.rng.random_range(PAUSE_MS / 8..PAUSE_MS);
-        self.schedule(self.now + Duration::from_millis(pause), Happening::Call { client });
+        self.schedule(self.now + Duration::from_millis(pause), SimEvent::Call { client });
     }
 
     /// Lets a client read its watch and begin its next call.
@@ -89,29 +89,29 @@ impl World {
         let object = OBJECTS[self.rng.random_range(0..OBJECTS.len())];
         self.writes += 1;
         let new = Some(self.writes);
-        let (deed, over) = match (known, self.rng.random_range(0..6)) {
+        let (operation, over) = match (known, self.rng.random_range(0..6)) {
             // Somebody edits what was read before.
             (Some((at, from, over)), 0 | 1) if at == object => {
-                (Deed::Exchange { from, to: new }, over)
+                (Operation::Exchange { from, to: new }, over)
             }
-            (_, 0 | 1) => (Deed::Exchange { from: None, to: new }, Revision(0)),
-            (_, 2) => (Deed::Write(new), Revision(0)),
-            (_, 3) => (Deed::Write(None), Revision(0)),
-            _ => (Deed::Read, Revision(0)),
+            (_, 0 | 1) => (Operation::Exchange { from: None, to: new }, Revision(0)),
+            (_, 2) => (Operation::Write(new), Revision(0)),
+            (_, 3) => (Operation::Write(None), Revision(0)),
+            _ => (Operation::Read, Revision(0)),
         };
-        let call = self.history.begin(object, deed);
-        let request = Request { client, cluster: self.clusters, call, object, deed, over };
+        let call = self.history.begin(object, operation);
+        let request = Request { client, cluster: self.clusters, call, object, operation, over };
         let after = self.latency(50);
-        self.schedule(self.now + after, Happening::Serve(request));
+        self.schedule(self.now + after, SimEvent::Serve(request));
     }
 
     /// Lets a server answer a request.
     pub(super) fn serve(&mut self, request: Request) {
-        let Request { client, cluster, call, object, deed, .. } = request;
+        let Request { client, cluster, call, object, operation, .. } = request;
         // The servers of a lost cluster answer nobody.
         if cluster == self.clusters {
-            let (answer, known) = match deed {
-                Deed::Read => self.answer_read(object),
+            let (answer, known) = match operation {
+                Operation::Read => self.answer_read(object),
                 _ => (self.answer_write(&request), None),
             };
             let is_lost = self.chaos && self.rng.random_ratio(1, LOST_ONE_IN);
@@ -158,11 +158,11 @@ impl World {
             Some(Op::Put { object, expect, part: Part::Main })
         };
         let is_blind = self.planted == Some(Defect::LostUpdate);
-        let op = match request.deed {
-            Deed::Write(Some(content)) => put(content, Expect::Any),
-            Deed::Exchange { to: Some(content), .. } if is_blind => put(content, Expect::Any),
-            Deed::Exchange { from: None, to: Some(content) } => put(content, Expect::Absent),
-            Deed::Exchange { to: Some(content), .. } => put(content, Expect::At(request.over)),
+        let op = match request.operation {
+            Operation::Write(Some(content)) => put(content, Expect::Any),
+            Operation::Exchange { to: Some(content), .. } if is_blind => put(content, Expect::Any),
+            Operation::Exchange { from: None, to: Some(content) } => put(content, Expect::Absent),
+            Operation::Exchange { to: Some(content), .. } => put(content, Expect::At(request.over)),
             _ => Some(Op::Delete { key, uid: String::new(), grace_seconds: None }),
         };
         let outcomes = self.propose(vec![Command::Write(op.into_iter().collect())]);
@@ -174,7 +174,7 @@ impl World {
                 Refusal::AlreadyExists(_) | Refusal::NotFound(_) | Refusal::Conflict { .. },
             )) => Answer::Refused,
             Some(Outcome::Refused(refusal)) => {
-                self.fail(format!("{:?} is refused: {refusal}", request.deed));
+                self.fail(format!("{:?} is refused: {refusal}", request.operation));
                 Answer::Silence
             }
         }
@@ -226,19 +226,19 @@ impl World {
     /// Judges what everybody heard so far. The last reads show whether something is lost.
     pub(super) fn examine_history(&mut self) {
         if self.history.calls() == 0 {
-            return self.judge_history();
+            return self.check_history();
         }
         for object in OBJECTS {
-            let call = self.history.begin(object, Deed::Read);
+            let call = self.history.begin(object, Operation::Read);
             let (answer, _) = self.answer_read(object);
             self.history.end(call, answer);
         }
         (0..self.clients.len()).for_each(|client| self.read_watch(client));
-        self.judge_history();
+        self.check_history();
     }
 
     /// Judges what clients heard, without more reads.
-    pub(super) fn judge_history(&mut self) {
+    pub(super) fn check_history(&mut self) {
         if let Some(text) = self.history.judge().into_iter().next() {
             self.fail(text);
         }

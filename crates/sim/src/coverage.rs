@@ -10,7 +10,7 @@ pub struct Coverage {
     /// The states of commits.
     pub states: BTreeMap<&'static str, u64>,
     /// The commands of the runs, by their verb.
-    pub verbs: BTreeMap<String, u64>,
+    pub commands: BTreeMap<String, u64>,
 }
 
 impl Coverage {
@@ -18,7 +18,7 @@ impl Coverage {
     pub fn add(&mut self, other: &Self) {
         add(&mut self.events, &other.events);
         add(&mut self.states, &other.states);
-        add(&mut self.verbs, &other.verbs);
+        add(&mut self.commands, &other.commands);
     }
 }
 
@@ -34,6 +34,6 @@ impl fmt::Display for Coverage {
         };
         part(f, "events", self.events.iter().map(|(name, n)| (*name, *n)).collect())?;
         part(f, "states of commits", self.states.iter().map(|(name, n)| (*name, *n)).collect())?;
-        part(f, "commands", self.verbs.iter().map(|(name, n)| (name.as_str(), *n)).collect())
+        part(f, "commands", self.commands.iter().map(|(name, n)| (name.as_str(), *n)).collect())
     }
 }

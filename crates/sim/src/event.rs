@@ -7,7 +7,7 @@ use model::{
 };
 use state::{Entry, Outcome};
 
-use super::{history::Deed, machine::Ending};
+use super::{history::Operation, machine::Ending};
 
 /// A request on its way to a server.
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +18,7 @@ pub(super) struct Request {
     /// The call in the history.
     pub(super) call: usize,
     pub(super) object: &'static str,
-    pub(super) deed: Deed,
+    pub(super) operation: Operation,
     /// The revision that an exchange replaces.
     pub(super) over: Revision,
 }
@@ -35,7 +35,7 @@ pub(super) struct Repeat {
 
 /// An event at a certain time.
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     /// The servers elect a leader.
     Elect,
     /// A follower applies committed entries.
@@ -79,7 +79,7 @@ pub(super) enum Happening {
         message: Box<ToServer>,
     },
     /// A machine finishes an effect of its agent.
-    Deed {
+    EffectDone {
         node: NodeName,
         epoch: u64,
         boot: u64,
@@ -114,7 +114,7 @@ pub(super) enum Happening {
     Repeat(Box<Repeat>),
 }
 
-impl Happening {
+impl SimEvent {
     /// The name by which events are counted.
     pub(super) fn name(&self) -> &'static str {
         match self {
@@ -129,7 +129,7 @@ impl Happening {
             Self::Silent { .. } => "silence of a server",
             Self::ToAgent { .. } => "message to an agent",
             Self::ToServer { .. } => "message to a server",
-            Self::Deed { .. } => "step of a machine",
+            Self::EffectDone { .. } => "step of a machine",
             Self::Exit { .. } => "end of a container",
             Self::Tick { .. } => "tick of an agent",
             Self::Save { .. } => "save of an agent",

@@ -4,7 +4,7 @@ use leader::PublishWork;
 use model::Timestamp;
 use state::Command;
 
-use super::{defect::Defect, event::Happening, leadership::Push, repository::LOST, world::World};
+use super::{defect::Defect, event::SimEvent, leadership::Push, repository::LOST, world::World};
 
 impl World {
     /// Schedules the next work on the branches of the repository.
@@ -23,7 +23,7 @@ impl World {
         let term = leading.term;
         if leading.export_at.is_none_or(|before| at < before) {
             leading.export_at = Some(at);
-            self.schedule(at, Happening::Export { term });
+            self.schedule(at, SimEvent::Export { term });
         }
     }
 

@@ -5,17 +5,17 @@ use std::{collections::BTreeSet, time::Duration};
 use model::NodeName;
 
 use super::{
+    commands::{CommandResult, Stage, span},
     defect::Defect,
-    fault_verbs::known,
-    verbs::{Stage, VerbResult, span},
+    fault_commands::known,
     world::World,
 };
 
 impl Stage {
     /// Runs a command about witnesses, or else one about the repository.
-    pub(super) fn perform_fencing(&mut self, verb: &str, rest: &[&str]) -> VerbResult {
+    pub(super) fn perform_fencing(&mut self, keyword: &str, rest: &[&str]) -> CommandResult {
         let world = &mut self.world;
-        match (verb, rest) {
+        match (keyword, rest) {
             ("split", nodes) => {
                 let nodes = nodes.iter().map(|node| known(world, node));
                 let nodes: Vec<NodeName> = nodes.collect::<Result<_, _>>()?;
@@ -26,7 +26,7 @@ impl Stage {
             ("old", [node]) => world.set_agent_old(&known(world, node)?, true),
             ("upgrade", [node]) => world.set_agent_old(&known(world, node)?, false),
             ("nothing", ["stops", "for", time]) => world.expect_no_stop(span(time)?),
-            _ => return self.perform_git(verb, rest),
+            _ => return self.perform_git(keyword, rest),
         }
         Ok(())
     }
@@ -47,7 +47,7 @@ impl World {
     fn set_servers_old(&mut self, are_old: bool) {
         self.has_old_servers = are_old;
         for name in Vec::from_iter(self.nodes.keys().cloned()) {
-            self.tear(&name);
+            self.break_session(&name);
         }
     }
 
@@ -83,8 +83,8 @@ impl World {
             }
         }
         if let Some(node) = self.nodes.get_mut(name) {
-            let wants = node.end_poll(poll, clock);
-            self.carry(name, wants);
+            let output = node.end_poll(poll, clock);
+            self.perform_output(name, output);
         }
     }
 

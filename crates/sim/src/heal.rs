@@ -5,7 +5,7 @@ use std::time::Duration;
 use kinds::{Commit, CommitState, CommitStatus};
 use model::NodeName;
 
-use super::{settle::Rest, verbs::Stage, world::World};
+use super::{commands::Stage, settle::Rest, world::World};
 
 /// Time limit for a world to come to rest after the last fault: the longest back-off (5 min), the
 /// longest toleration (5 min), and a rollout.

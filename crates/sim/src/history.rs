@@ -22,7 +22,7 @@ pub type Content = Option<u64>;
 
 /// What a client wants of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Deed {
+pub enum Operation {
     /// To read it.
     Read,
     /// To put this in its place, whatever it holds; `None` to delete what is there.
@@ -53,7 +53,7 @@ pub enum Answer {
 #[derive(Clone, Debug)]
 struct Call {
     object: String,
-    deed: Deed,
+    operation: Operation,
     answer: Answer,
     begin: u64,
     /// `None` when no answer came.
@@ -87,10 +87,10 @@ impl History {
     }
 
     /// Notes that a client calls. Returns the number of the call.
-    pub fn begin(&mut self, object: &str, deed: Deed) -> usize {
+    pub fn begin(&mut self, object: &str, operation: Operation) -> usize {
         let begin = self.next();
         let object = object.to_owned();
-        self.calls.push(Call { object, deed, answer: Answer::Silence, begin, end: None });
+        self.calls.push(Call { object, operation, answer: Answer::Silence, begin, end: None });
         self.calls.len() - 1
     }
 
@@ -128,7 +128,7 @@ impl History {
     }
 
     /// Forgets the calls and watches: another cluster begins, and keeps no promise of this one.
-    pub fn begin_anew(&mut self) {
+    pub fn restart(&mut self) {
         self.calls.clear();
         self.watches.clear();
     }
@@ -147,7 +147,7 @@ impl History {
         }
         broken.extend(objects.values().filter_map(|calls| order::unexplained(calls)));
         broken.extend(self.steps_back());
-        self.judge_watches(&mut broken);
+        self.check_watches(&mut broken);
         let twice = self.effects.iter().filter(|(_, count)| **count > 1);
         broken.extend(twice.map(|(name, count)| format!("{name} happened {count} times")));
         broken
@@ -176,10 +176,10 @@ impl History {
     }
 
     /// Compares each watch with all changes that some client knows of.
-    fn judge_watches(&self, broken: &mut Vec<String>) {
+    fn check_watches(&self, broken: &mut Vec<String>) {
         let mut changes: BTreeMap<Revision, (&str, Content)> = BTreeMap::new();
-        let writes = self.calls.iter().filter_map(|call| match (call.answer, call.deed) {
-            (Answer::Done(revision), Deed::Write(to) | Deed::Exchange { to, .. }) => {
+        let writes = self.calls.iter().filter_map(|call| match (call.answer, call.operation) {
+            (Answer::Done(revision), Operation::Write(to) | Operation::Exchange { to, .. }) => {
                 Some((revision, call.object.as_str(), to))
             }
             _ => None,
@@ -216,20 +216,20 @@ mod tests {
     use super::*;
 
     /// One client after the other.
-    fn calls(all: &[(Deed, Answer)]) -> Vec<String> {
+    fn calls(all: &[(Operation, Answer)]) -> Vec<String> {
         let mut history = History::default();
-        for (deed, answer) in all {
-            let call = history.begin("a", *deed);
+        for (operation, answer) in all {
+            let call = history.begin("a", *operation);
             history.end(call, *answer);
         }
         history.judge()
     }
 
-    const ONE: (Deed, Answer) = (Deed::Write(Some(1)), Answer::Done(Revision(1)));
-    const TWO: (Deed, Answer) = (Deed::Write(Some(2)), Answer::Done(Revision(2)));
+    const ONE: (Operation, Answer) = (Operation::Write(Some(1)), Answer::Done(Revision(1)));
+    const TWO: (Operation, Answer) = (Operation::Write(Some(2)), Answer::Done(Revision(2)));
 
-    fn read(content: Content) -> (Deed, Answer) {
-        (Deed::Read, Answer::Found(content))
+    fn read(content: Content) -> (Operation, Answer) {
+        (Operation::Read, Answer::Found(content))
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_write_without_an_answer_counts_or_does_not_and_never_comes_and_goes() {
-        let silent = (Deed::Write(Some(2)), Answer::Silence);
+        let silent = (Operation::Write(Some(2)), Answer::Silence);
         assert_eq!(calls(&[ONE, silent, read(Some(1)), read(Some(2))]), [""; 0]);
         assert_eq!(calls(&[ONE, silent, read(Some(1)), read(Some(1))]), [""; 0]);
         assert_eq!(calls(&[ONE, silent, read(Some(2)), read(Some(1))]).len(), 1);
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn of_two_writers_who_read_the_same_one_is_refused() {
-        let exchange = |to, answer| (Deed::Exchange { from: Some(1), to: Some(to) }, answer);
+        let exchange = |to, answer| (Operation::Exchange { from: Some(1), to: Some(to) }, answer);
         let second = exchange(2, Answer::Done(Revision(2)));
         assert_eq!(calls(&[ONE, second, exchange(3, Answer::Refused)]), [""; 0]);
         assert_eq!(calls(&[ONE, second, exchange(3, Answer::Done(Revision(3)))]).len(), 1);
@@ -261,14 +261,14 @@ mod tests {
     #[test]
     fn calls_at_the_same_time_may_have_any_order() {
         let mut history = History::default();
-        let write = history.begin("a", Deed::Write(Some(1)));
+        let write = history.begin("a", Operation::Write(Some(1)));
         for content in [None, Some(1)] {
-            let read = history.begin("a", Deed::Read);
+            let read = history.begin("a", Operation::Read);
             history.end(read, Answer::Found(content));
         }
         history.end(write, Answer::Done(Revision(1)));
         assert_eq!(history.judge(), [""; 0]);
-        let read = history.begin("a", Deed::Read);
+        let read = history.begin("a", Operation::Read);
         history.end(read, Answer::Found(None));
         assert_eq!(history.judge().len(), 1);
     }
@@ -278,7 +278,7 @@ mod tests {
         let watch = |events: &[u64], upto| {
             let mut history = History::default();
             for n in 1..=3 {
-                let call = history.begin("a", Deed::Write(Some(n)));
+                let call = history.begin("a", Operation::Write(Some(n)));
                 history.end(call, Answer::Done(Revision(n)));
             }
             let watch = history.watch(Revision(1));

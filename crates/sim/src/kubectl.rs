@@ -5,10 +5,10 @@ use model::{Key, NodeName, Object};
 use serde_json::{Value, json};
 use state::{Command, Expect, Op, Part};
 
-use super::{verbs::VerbResult, world::World};
+use super::{commands::CommandResult, world::World};
 
 impl World {
-    pub(super) fn write(&mut self, ops: Vec<Op>) -> VerbResult {
+    pub(super) fn write(&mut self, ops: Vec<Op>) -> CommandResult {
         let outcomes = self.propose(vec![Command::Write(ops)]);
         match outcomes.map_err(|_| "nobody leads")?.into_iter().next() {
             Some(state::Outcome::Refused(refusal)) => Err(refusal.to_string()),
@@ -16,13 +16,13 @@ impl World {
         }
     }
 
-    pub(super) fn delete(&mut self, key: Key) -> VerbResult {
+    pub(super) fn delete(&mut self, key: Key) -> CommandResult {
         let named = self.view().and_then(|view| Some(view.object(&key)?.uid().to_owned()));
         self.approved_claims.extend(named);
         self.write(vec![Op::Delete { key, uid: String::new(), grace_seconds: None }])
     }
 
-    pub(super) fn edit_node(&mut self, node: &str, edit: impl FnOnce(&mut Value)) -> VerbResult {
+    pub(super) fn edit_node(&mut self, node: &str, edit: impl FnOnce(&mut Value)) -> CommandResult {
         let view = self.view().ok_or("nobody leads")?;
         let key = Key::of::<CoreNode>("", node);
         let mut value = view.object(&key).ok_or_else(|| format!("no node {node}"))?.value();
@@ -31,14 +31,14 @@ impl World {
         self.write(vec![Op::Put { object, expect: Expect::Any, part: Part::Main }])
     }
 
-    pub(super) fn unschedulable(&mut self, node: &str, on: bool) -> VerbResult {
+    pub(super) fn unschedulable(&mut self, node: &str, on: bool) -> CommandResult {
         self.edit_node(node, |value| match on {
             true => value["spec"]["unschedulable"] = true.into(),
             false => drop(value["spec"].as_object_mut().map(|s| s.remove("unschedulable"))),
         })
     }
 
-    pub(super) fn drain(&mut self, node: &str) -> VerbResult {
+    pub(super) fn drain(&mut self, node: &str) -> CommandResult {
         self.unschedulable(node, true)?;
         let view = self.view().ok_or("nobody leads")?;
         let delete = |o: &Object| {
@@ -49,7 +49,7 @@ impl World {
         if ops.is_empty() { Ok(()) } else { self.write(ops) }
     }
 
-    pub(super) fn taint(&mut self, node: &str, taint: &str) -> VerbResult {
+    pub(super) fn taint(&mut self, node: &str, taint: &str) -> CommandResult {
         let (key, effect) = taint.rsplit_once(':').ok_or("taint a key:NoSchedule")?;
         let at = self.now.to_time();
         let new = json!({ "key": key, "effect": effect, "timeAdded": at });
@@ -59,7 +59,7 @@ impl World {
         })
     }
 
-    pub(super) fn untaint(&mut self, node: &str, key: &str) -> VerbResult {
+    pub(super) fn untaint(&mut self, node: &str, key: &str) -> CommandResult {
         self.edit_node(node, |value| {
             if let Some(taints) = value["spec"]["taints"].as_array_mut() {
                 taints.retain(|t| t["key"] != key);

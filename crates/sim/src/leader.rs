@@ -11,7 +11,7 @@ use state::{ClusterConfig, Command, Draft, Entry, Outcome, View};
 use super::{
     chat::Chat,
     defect::Defect,
-    event::{Happening, Repeat},
+    event::{Repeat, SimEvent},
     leadership::{FollowedSource, Leadership},
     log::NotLeader,
     world::World,
@@ -63,8 +63,7 @@ impl World {
         let term = self.log.term;
         let chat = self.chat.as_ref().map(Chat::hearer);
         let (config, clock) = (self.config.clone(), self.log.servers[server].clock.clone());
-        let clocks = (self.clocks(), clock);
-        self.leading = Some(Leadership::new(term, config, chat.as_ref(), clocks));
+        self.leading = Some(Leadership::new(term, config, chat.as_ref(), self.clocks(), clock));
         if self.log.servers.len() > 1 || term > 1 {
             self.story.tell(self.now, "leader", &format!("server {}", server + 1));
         }
@@ -116,23 +115,23 @@ impl World {
         self.changed_at = now;
         self.look_in_time(ROUND);
         self.drive_by(now + ROUND);
-        self.tell_by(now + TELL);
+        self.dispatch_by(now + TELL);
         self.export_in_time();
         for server in 0..self.log.servers.len() {
             if self.log.is_behind(server) {
                 let after = self.latency(10);
-                self.schedule(now + after, Happening::Follow { server });
+                self.schedule(now + after, SimEvent::Follow { server });
             }
         }
     }
 
     /// Schedules messages to the agents.
-    pub(super) fn tell_by(&mut self, at: Timestamp) {
+    pub(super) fn dispatch_by(&mut self, at: Timestamp) {
         let Some(leading) = &mut self.leading else { return };
         let term = leading.term;
         if leading.tell_at.is_none_or(|before| at < before) {
             leading.tell_at = Some(at);
-            self.schedule(at, Happening::Tell { term });
+            self.schedule(at, SimEvent::Tell { term });
         }
     }
 
@@ -141,7 +140,7 @@ impl World {
         let term = leading.term;
         if leading.drive_at.is_none_or(|before| at < before) {
             leading.drive_at = Some(at);
-            self.schedule(at, Happening::Drive { term });
+            self.schedule(at, SimEvent::Drive { term });
         }
     }
 
@@ -172,7 +171,7 @@ impl World {
             self.view().ok_or(NotLeader)?;
             let id = RequestId(self.random_u128());
             let is_raced = std::mem::take(&mut may_race) && id.0.is_multiple_of(RACED_EVERY);
-            let entry = self.log.entry(&draft, (id, self.clocks().now), is_raced)?;
+            let entry = self.log.entry(&draft, id, self.clocks().now, is_raced)?;
             let outcomes = self.append(entry)?;
             if draft.again(&outcomes).is_none() {
                 return Ok(outcomes);
@@ -216,7 +215,7 @@ impl World {
             0 | 1 => self.repeat(repeat),
             2 => {
                 let after = self.latency(1000);
-                self.schedule(self.now + after, Happening::Repeat(Box::new(repeat)));
+                self.schedule(self.now + after, SimEvent::Repeat(Box::new(repeat)));
             }
             _ => {}
         }
@@ -307,7 +306,7 @@ impl World {
         leading.rounds = 0;
         let wake = leading.driver.wake_at();
         if leading.driver.rested(view, &mut leading.agents) {
-            self.tell_by(now);
+            self.dispatch_by(now);
         }
         match wake {
             Some(at) if at <= self.clocks().now => {
@@ -319,7 +318,7 @@ impl World {
     }
 
     /// Does the work for the sessions of all agents.
-    pub(super) fn tell_agents(&mut self) {
+    pub(super) fn dispatch_to_agents(&mut self) {
         let (now, clock) = (self.now, self.clocks().now);
         let Some((leading, view)) = self.leads() else { return };
         if leading.tell_at.is_none_or(|at| at > now) {
@@ -344,7 +343,7 @@ impl World {
             }
         }
         let wake = leading.sessions.values().filter_map(|(_, session)| session.wake_at()).min();
-        wake.into_iter().for_each(|at| self.tell_by(self.time_of(at)));
+        wake.into_iter().for_each(|at| self.dispatch_by(self.time_of(at)));
         for (node, session, message) in messages {
             self.send_to_agent(&node, session, message);
         }

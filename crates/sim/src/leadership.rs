@@ -72,7 +72,8 @@ impl Leadership {
         term: u64,
         config: Arc<DriverConfig>,
         chat: Option<&Hearer>,
-        (clocks, clock): (Clocks, ClockWatch),
+        clocks: Clocks,
+        clock: ClockWatch,
     ) -> Self {
         Self {
             term,
@@ -114,7 +115,8 @@ impl Leadership {
     pub(super) fn next_for_sources(
         &mut self,
         view: &View,
-        (now, clock): (Timestamp, Timestamp),
+        now: Timestamp,
+        clock: Timestamp,
     ) -> Option<(String, SourceWork)> {
         self.follow_sources(view);
         let next = |(name, source): (&String, &mut FollowedSource)| {

@@ -196,7 +196,8 @@ impl Log {
     pub(super) fn entry(
         &self,
         draft: &Draft,
-        (id, at): (RequestId, Timestamp),
+        id: RequestId,
+        at: Timestamp,
         is_raced: bool,
     ) -> Result<Entry, NotLeader> {
         let leader = self.leader.filter(|_| self.can_write()).ok_or(NotLeader)?;

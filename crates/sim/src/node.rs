@@ -91,7 +91,7 @@ pub(super) struct Agent {
 
 /// The effects that an agent requests after an event.
 #[derive(Debug, Default)]
-pub(super) struct Wants {
+pub(super) struct AgentOutput {
     /// Effects on the machine.
     pub(super) effects: VecDeque<Effect>,
     /// Reports to the server, over the open session.
@@ -148,7 +148,7 @@ impl Node {
     }
 
     /// Starts the agent, which continues with the desired state on its disk.
-    pub(super) fn start_agent(&mut self, now: Timestamp) -> Wants {
+    pub(super) fn start_agent(&mut self, now: Timestamp) -> AgentOutput {
         self.epoch += 1;
         let settings =
             Settings { node: self.facts.node.clone(), dns: PodDns::default(), range: None };
@@ -178,13 +178,13 @@ impl Node {
             watches: false,
             tick_at: None,
         });
-        let mut wants = Wants { effects: effects.into(), ..Wants::default() };
-        self.pass_lease(now, &mut wants);
+        let mut output = AgentOutput { effects: effects.into(), ..AgentOutput::default() };
+        self.pass_lease(now, &mut output);
         if self.disk != DesiredState::default() {
             let cached = Box::new(self.disk.clone());
-            self.dispatch(node_manager::Event::CacheLoaded(cached), now, &mut wants);
+            self.dispatch(node_manager::Event::CacheLoaded(cached), now, &mut output);
         }
-        wants
+        output
     }
 
     /// The first message of a session.
@@ -207,42 +207,46 @@ impl Node {
     }
 
     /// Processes a message of a server. The first one opens the session.
-    pub(super) fn receive(&mut self, message: ToAgent, now: Timestamp) -> Wants {
-        let mut wants = Wants::default();
+    pub(super) fn receive(&mut self, message: ToAgent, now: Timestamp) -> AgentOutput {
+        let mut output = AgentOutput::default();
         if self.agent.as_ref().is_some_and(|agent| !agent.manager.is_connected()) {
-            self.dispatch(node_manager::Event::SessionOpened, now, &mut wants);
+            self.dispatch(node_manager::Event::SessionOpened, now, &mut output);
         }
-        self.dispatch(node_manager::Event::Message(Box::new(message)), now, &mut wants);
-        self.flush(now, wants)
+        self.dispatch(node_manager::Event::Message(Box::new(message)), now, &mut output);
+        self.flush(now, output)
     }
 
     /// Notes that the Service proxy has programmed a generation.
-    pub(super) fn programmed(&mut self, generation: Revision, now: Timestamp) -> Wants {
-        let mut wants = Wants::default();
+    pub(super) fn programmed(&mut self, generation: Revision, now: Timestamp) -> AgentOutput {
+        let mut output = AgentOutput::default();
         let status = ProxyStatus { programmed: Some(generation), ..ProxyStatus::default() };
-        self.dispatch(node_manager::Event::Proxy { status, repaired: Vec::new() }, now, &mut wants);
-        self.flush(now, wants)
+        self.dispatch(
+            node_manager::Event::Proxy { status, repaired: Vec::new() },
+            now,
+            &mut output,
+        );
+        self.flush(now, output)
     }
 
     /// Ends one turn of the agent's loop. A simulated session has no queue that could be full.
-    fn flush(&mut self, now: Timestamp, mut wants: Wants) -> Wants {
-        self.dispatch(node_manager::Event::Flush { is_queue_empty: true }, now, &mut wants);
-        wants
+    fn flush(&mut self, now: Timestamp, mut output: AgentOutput) -> AgentOutput {
+        self.dispatch(node_manager::Event::Flush { is_queue_empty: true }, now, &mut output);
+        output
     }
 
     /// Applies an event to the node manager, then the results of its effects.
-    fn dispatch(&mut self, event: node_manager::Event, now: Timestamp, wants: &mut Wants) {
+    fn dispatch(&mut self, event: node_manager::Event, now: Timestamp, output: &mut AgentOutput) {
         use node_manager::Event::{Flush, SessionOpened};
         let Some(agent) = &mut self.agent else { return };
         let drops_pods = self.is_silent && matches!(event, SessionOpened | Flush { .. });
         let mut results = Vec::new();
         for effect in agent.manager.apply(event, now) {
             if !(drops_pods && matches!(effect, node_manager::Effect::Send(ToServer::Pods(_)))) {
-                results.extend(self.perform(effect, now, wants));
+                results.extend(self.perform(effect, now, output));
             }
         }
         for result in results {
-            self.dispatch(result, now, wants);
+            self.dispatch(result, now, output);
         }
     }
 
@@ -251,27 +255,27 @@ impl Node {
         &mut self,
         effect: node_manager::Effect,
         now: Timestamp,
-        wants: &mut Wants,
+        output: &mut AgentOutput,
     ) -> Option<node_manager::Event> {
         use node_manager::Effect as E;
         let agent = self.agent.as_mut()?;
         match effect {
-            E::Send(report) => wants.reports.push(report),
+            E::Send(report) => output.reports.push(report),
             E::SetCluster(cluster) => {
-                agent.fence.greet(&cluster);
+                agent.fence.set_cluster(&cluster);
                 self.record.roster = agent.fence.roster().cloned();
             }
-            E::RenewLease(at) => self.renew(at, None, now, wants),
+            E::RenewLease(at) => self.renew(at, None, now, output),
             E::AcceptLease(lease) => {
-                self.renew(lease.heartbeat, lease.roster, now, wants);
+                self.renew(lease.heartbeat, lease.roster, now, output);
                 let roster = self.record.roster.as_ref().map(|roster| roster.serial);
                 let ack = LeaseAck { token: lease.token, roster };
                 return Some(node_manager::Event::LeaseStored(ack));
             }
-            E::Save { .. } => wants.save = true,
+            E::Save { .. } => output.save = true,
             E::RejectUpdate(error) => {
                 let text = format!("{}: a leader of now says something old: {error}", self.name);
-                wants.broken = Some(text);
+                output.broken = Some(text);
             }
             E::SyncVolumes(objects) => {
                 self.machine.storage.follow(&objects, now);
@@ -286,11 +290,11 @@ impl Node {
                 });
             }
             E::StartProxy(_) => agent.proxy_generation = None,
-            E::ConfigurePods(settings) => self.apply_into(Event::Settings(settings), now, wants),
-            E::SyncPods(objects) => self.apply_into(Event::Desired(objects), now, wants),
+            E::ConfigurePods(settings) => self.apply_into(Event::Settings(settings), now, output),
+            E::SyncPods(objects) => self.apply_into(Event::Desired(objects), now, output),
             E::ProgramNetwork { generation, .. } => {
                 if agent.proxy_generation.replace(generation) != Some(generation) {
-                    wants.programs = Some(generation);
+                    output.programs = Some(generation);
                 }
             }
             // Addresses of servers, certificates, DNS and packets of pods are not simulated, and
@@ -312,53 +316,59 @@ impl Node {
     }
 
     /// Notes the leader's answer to a heartbeat.
-    fn renew(&mut self, at: Timestamp, roster: Option<Roster>, now: Timestamp, wants: &mut Wants) {
+    fn renew(
+        &mut self,
+        at: Timestamp,
+        roster: Option<Roster>,
+        now: Timestamp,
+        output: &mut AgentOutput,
+    ) {
         let clocks = self.clocks(now);
         if let Some(agent) = &mut self.agent {
-            agent.fence.hear(at, roster, clocks);
+            agent.fence.renew(at, roster, clocks);
         }
-        self.pass_lease(now, wants);
+        self.pass_lease(now, output);
     }
 
     /// Notes the answers of witnesses.
-    pub(super) fn end_poll(&mut self, poll: Poll, now: Timestamp) -> Wants {
-        let (uptime, mut wants) = (self.clocks(now).uptime, Wants::default());
+    pub(super) fn end_poll(&mut self, poll: Poll, now: Timestamp) -> AgentOutput {
+        let (uptime, mut output) = (self.clocks(now).uptime, AgentOutput::default());
         if let Some(agent) = &mut self.agent {
             agent.fence.end_poll(poll, uptime);
         }
-        self.pass_lease(now, &mut wants);
-        self.flush(now, wants)
+        self.pass_lease(now, &mut output);
+        self.flush(now, output)
     }
 
     /// Stores the fence, and tells the pods when the lease began.
-    fn pass_lease(&mut self, now: Timestamp, wants: &mut Wants) {
+    fn pass_lease(&mut self, now: Timestamp, output: &mut AgentOutput) {
         let Some(Agent { fence, .. }) = &self.agent else { return };
         self.record = FenceRecord { renewal: fence.renewal(), roster: fence.roster().cloned() };
         if let Some(at) = fence.heard_at(self.clocks(now)) {
-            self.apply_into(Event::Heard(at), now, wants);
+            self.apply_into(Event::Heard(at), now, output);
         }
     }
 
     /// Processes an event of the machine.
-    pub(super) fn apply(&mut self, event: Event, now: Timestamp) -> Wants {
-        let mut wants = Wants::default();
-        self.apply_into(event, now, &mut wants);
-        self.flush(now, wants)
+    pub(super) fn apply(&mut self, event: Event, now: Timestamp) -> AgentOutput {
+        let mut output = AgentOutput::default();
+        self.apply_into(event, now, &mut output);
+        self.flush(now, output)
     }
 
     /// Applies an event to the pod manager, and passes its reports to the node manager.
-    fn apply_into(&mut self, event: Event, now: Timestamp, wants: &mut Wants) {
-        self.dispatch(node_manager::Event::Volumes(self.machine.storage.report()), now, wants);
+    fn apply_into(&mut self, event: Event, now: Timestamp, output: &mut AgentOutput) {
+        self.dispatch(node_manager::Event::Volumes(self.machine.storage.report()), now, output);
         let Some(agent) = &mut self.agent else { return };
         for effect in agent.pods.apply(event, now) {
             match effect {
                 Effect::Report(pod) => {
-                    self.dispatch(node_manager::Event::PodStatus(pod), now, wants)
+                    self.dispatch(node_manager::Event::PodStatus(pod), now, output)
                 }
                 Effect::Tell(event) => {
-                    self.dispatch(node_manager::Event::PodEvent(event), now, wants)
+                    self.dispatch(node_manager::Event::PodEvent(event), now, output)
                 }
-                other => wants.effects.push_back(other),
+                other => output.effects.push_back(other),
             }
         }
     }

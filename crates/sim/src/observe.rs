@@ -27,30 +27,30 @@ impl World {
         }
         for (source, head) in after.heads() {
             if before.head_of(source).is_none_or(|before| before.commit != head.commit) {
-                self.tell_adopted((source, head), before, after, &changes);
+                self.describe_adopted(source, head, before, after, &changes);
             }
         }
         for change in changes {
             let (old, new) = (change.old.as_ref(), change.new.as_ref());
             let key = &change.key;
             if key.is::<Pod>() {
-                self.tell_pod(old, new);
+                self.describe_pod(old, new);
             } else if key.is::<ReplicaSet>() {
-                self.tell_set(old, new);
+                self.describe_set(old, new);
             } else if key.is::<Job>() {
-                self.tell_job(old, new);
+                self.describe_job(old, new);
             } else if key.is::<Commit>() {
-                self.tell_commit(old, new);
+                self.describe_commit(old, new);
             } else if key.is::<Node>() {
-                self.tell_node(old, new);
+                self.describe_node(old, new);
             } else if key.is::<EndpointSlice>() {
-                self.tell_endpoints(old, new);
+                self.describe_endpoints(old, new);
             } else if key.is::<GitSource>() {
-                self.tell_source(old, new);
+                self.describe_source(old, new);
             } else if key.is::<Namespace>() {
-                self.tell_namespace(old, new);
+                self.describe_namespace(old, new);
             } else if key.is::<PersistentVolumeClaim>() {
-                self.tell_claim(old, new);
+                self.describe_claim(old, new);
             }
         }
     }
@@ -88,9 +88,10 @@ impl World {
         }
     }
 
-    fn tell_adopted(
+    fn describe_adopted(
         &mut self,
-        (source, head): (&str, &Head),
+        source: &str,
+        head: &Head,
         before: &View,
         after: &View,
         changes: &[&Change],
@@ -119,7 +120,7 @@ impl World {
         self.story.tell(self.now, "adopt", &of_source(source, text));
     }
 
-    fn tell_pod(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_pod(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let now = self.now;
         let Some(object) = new.or(old) else { return };
         let name = pod_name(object);
@@ -168,7 +169,7 @@ impl World {
         }
     }
 
-    fn tell_job(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_job(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let Some(object) = new.or(old) else { return };
         let (was, is) = (old.and_then(Ending::of), new.and_then(Ending::of));
         let name = &object.key().name;
@@ -190,7 +191,7 @@ impl World {
         }
     }
 
-    fn tell_set(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_set(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let set = |o: Option<&Object>| o?.view::<ReplicaSet>().cloned();
         let (was, is) = (set(old), set(new));
         let replicas = |s: &ReplicaSet| s.spec.replicas.unwrap_or(1);
@@ -215,7 +216,7 @@ impl World {
         }
     }
 
-    fn tell_commit(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_commit(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let state = |o: Option<&Object>| Some(o?.view::<Commit>()?.status.state);
         let Some(commit) = new.and_then(|o| o.view::<Commit>()) else { return };
         let status = &commit.status;
@@ -238,7 +239,7 @@ impl World {
         self.story.tell(self.now, "commit", &text);
     }
 
-    fn tell_node(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_node(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let Some(object) = new.or(old) else { return };
         let name = &object.key().name;
         let state_of = |o: Option<&Object>| {
@@ -270,7 +271,7 @@ impl World {
         }
     }
 
-    fn tell_endpoints(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_endpoints(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let ready = |o: Option<&Object>| {
             let endpoints = o.and_then(|o| o.view::<EndpointSlice>()?.endpoints.clone());
             let ready = endpoints.into_iter().flatten();
@@ -285,7 +286,7 @@ impl World {
         }
     }
 
-    fn tell_source(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_source(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let condition_of = |o: Option<&Object>| {
             let source = o?.view::<GitSource>()?;
             let condition = source.status.conditions.first()?;
@@ -303,7 +304,7 @@ impl World {
         }
     }
 
-    fn tell_claim(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_claim(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let phase = |o: Option<&Object>| {
             let claim = o?.view::<PersistentVolumeClaim>()?;
             let phase = claim.status.as_ref()?.phase.clone().unwrap_or_default();
@@ -317,7 +318,7 @@ impl World {
         }
     }
 
-    fn tell_namespace(&mut self, old: Option<&Object>, new: Option<&Object>) {
+    fn describe_namespace(&mut self, old: Option<&Object>, new: Option<&Object>) {
         let ends = |o: Option<&Object>| o.is_some_and(Object::is_terminating);
         let Some(object) = new.or(old) else { return };
         let name = format!("Namespace/{}", object.key().name);

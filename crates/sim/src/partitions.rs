@@ -5,7 +5,7 @@
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use super::{defect::Defect, random::Failure, verbs::Stage, world::World};
+use super::{commands::Stage, defect::Defect, random::Failure, world::World};
 
 /// The number of times that faults begin, last beyond the fencing period, and end.
 const EPISODES: usize = 3;

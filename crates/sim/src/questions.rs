@@ -5,13 +5,13 @@ use model::{GroupKind, Key, Object};
 use report::LogFacts;
 use state::{MAIN_SOURCE, View};
 
-use super::verbs::Stage;
+use super::commands::Stage;
 
 impl Stage {
     /// Answers one question.
-    pub(super) fn ask(&mut self, verb: &str, rest: &[&str]) -> Result<(), String> {
+    pub(super) fn ask(&mut self, keyword: &str, rest: &[&str]) -> Result<(), String> {
         // These questions need no server: they read the machines and the repository.
-        let text = match (verb, rest) {
+        let text = match (keyword, rest) {
             ("containers", []) => self.containers(),
             ("git", ["log", "mainstay/status"]) => self.diary(),
             ("git", ["log", "main"]) => self.branches(),
@@ -23,15 +23,15 @@ impl Stage {
             }
             _ => {
                 let view = self.world.view().ok_or("nobody leads")?;
-                self.ask_view(verb, rest, &view)?
+                self.ask_view(keyword, rest, &view)?
             }
         };
         self.world.story.say(if text.is_empty() { "nothing" } else { &text });
         Ok(())
     }
 
-    fn ask_view(&self, verb: &str, rest: &[&str], view: &View) -> Result<String, String> {
-        Ok(match (verb, rest) {
+    fn ask_view(&self, keyword: &str, rest: &[&str], view: &View) -> Result<String, String> {
+        Ok(match (keyword, rest) {
             ("status", []) => status(view),
             ("unhealthy", []) => {
                 let status = report::status(view, LogFacts::default()).at(self.world.clocks().now);
@@ -49,7 +49,7 @@ impl Stage {
             ("why", [name]) => self.why(view, name)?,
             ("describe", ["pod", name]) => self.describe(view, name)?,
             ("get", [kind, name]) => get(view, kind, name)?,
-            _ => return Err(format!("no such command: {verb} {}", rest.join(" "))),
+            _ => return Err(format!("no such command: {keyword} {}", rest.join(" "))),
         })
     }
 

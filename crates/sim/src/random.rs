@@ -12,11 +12,11 @@ use model::Timestamp;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::{
+    commands::Stage,
     coverage::Coverage,
     defect::Defect,
     script::play,
     shorten::shorten,
-    verbs::Stage,
     world::{START, World},
 };
 
@@ -27,7 +27,7 @@ const TAIL: usize = 60;
 const PAUSE: Duration = Duration::from_secs(4);
 
 /// The average number of commits and faults that even the shortest run has.
-const DEEDS_MIN: u32 = 4;
+const OPERATIONS_MIN: u32 = 4;
 
 /// The longest duration of a fault, in pauses: in a long run, longer than a node may be silent.
 const FAULT_PAUSES_MAX: f64 = 17.5;
@@ -124,7 +124,7 @@ impl Failure {
     /// The fewest commands that were found to break a guarantee, as a script. The search ends when
     /// `may_go_on` is no longer true.
     pub fn shortened(&self, may_go_on: impl Fn() -> bool) -> String {
-        shorten((&self.script, &self.what), self.planted, may_go_on)
+        shorten(&self.script, &self.what, self.planted, may_go_on)
     }
 }
 
@@ -140,8 +140,8 @@ pub fn random(seed: u64, span: Duration, planted: Option<Defect>) -> Result<Summ
     }
     let mut coverage = world.covered.clone();
     for command in &run.script {
-        let verb = command.trim_start_matches("try ").split(' ').next().unwrap_or_default();
-        *coverage.verbs.entry(verb.to_owned()).or_default() += 1;
+        let keyword = command.trim_start_matches("try ").split(' ').next().unwrap_or_default();
+        *coverage.commands.entry(keyword.to_owned()).or_default() += 1;
     }
     Ok(Summary {
         seed,
@@ -178,7 +178,7 @@ impl RandomRun {
     fn new(seed: u64, span: Duration, planted: Option<Defect>) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let servers = if rng.random_ratio(1, 4) { 1 } else { 3 };
-        let is_short = span < PAUSE * DEEDS_MIN;
+        let is_short = span < PAUSE * OPERATIONS_MIN;
         let nodes = rng.random_range(2..=if is_short { 3 } else { 4 });
         let mut stage = Stage::new(World::new(seed, planted));
         stage.world.story.is_muted = true;
@@ -259,7 +259,7 @@ impl RandomRun {
 
     fn play(&mut self, span: Duration) {
         let until = self.stage.world.now + span;
-        let pause = PAUSE.min(span / DEEDS_MIN);
+        let pause = PAUSE.min(span / OPERATIONS_MIN);
         self.commit();
         while self.stage.world.now < until && self.is_well() {
             let next = Duration::from_millis(100) + self.draw_time(pause * 2);

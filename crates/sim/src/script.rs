@@ -3,7 +3,7 @@
 //! A blank line ends the output; lines that begin with `#` are comments. `name <<EOF` passes the
 //! lines up to `EOF` to the command.
 
-use super::{defect::Defect, verbs::Stage, world::World};
+use super::{commands::Stage, defect::Defect, world::World};
 
 /// The line between commands and their output.
 const LINE: &str = "----";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::RequestId;
 use state::State;
 
-use super::{clients::Client, event::Happening, log::Disk, world::World};
+use super::{clients::Client, event::SimEvent, log::Disk, world::World};
 
 /// The time that an election takes after the loss of a leader.
 const ELECTION: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ impl World {
 
     /// Loses every server with its disk. Only the repository and the nodes are left.
     pub(super) fn lose_cluster(&mut self) {
-        self.judge_history();
+        self.check_history();
         (0..self.log.servers.len()).for_each(|server| self.kill_server(server));
         self.log.lose_all();
         let files = self.repository.status_tree.iter().filter(|(at, _)| at.starts_with("nodes/"));
@@ -73,7 +73,7 @@ impl World {
         let unknown = self.nodes.keys().filter(|n| is_outdated || !named.contains(&n.to_string()));
         self.forgotten.extend(unknown.cloned());
         self.clusters += 1;
-        self.history.begin_anew();
+        self.history.restart();
         self.clients.iter_mut().for_each(Client::forget);
     }
 
@@ -97,7 +97,7 @@ impl World {
             self.go_on();
         }
         let after = self.latency(50);
-        self.schedule(self.now + after, Happening::Follow { server });
+        self.schedule(self.now + after, SimEvent::Follow { server });
         if self.leading.is_none() {
             self.elect_soon();
         }
@@ -115,7 +115,7 @@ impl World {
     fn elect_soon(&mut self) {
         if !self.electing {
             self.electing = true;
-            self.schedule(self.now + ELECTION, Happening::Elect);
+            self.schedule(self.now + ELECTION, SimEvent::Elect);
         }
     }
 }

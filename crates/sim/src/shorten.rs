@@ -11,7 +11,8 @@ const WORDS_MAX: usize = 12;
 /// Leaves out lines of a script as long as it still fails as `what` says: first many at once, then
 /// fewer, at last each by itself. Ends earlier when `may_go_on` says so.
 pub(super) fn shorten(
-    (script, what): (&str, &str),
+    script: &str,
+    what: &str,
     planted: Option<Defect>,
     may_go_on: impl Fn() -> bool,
 ) -> String {

@@ -12,7 +12,7 @@ use model::{CommitId, Key};
 use state::{Command, MAIN_SOURCE, View};
 
 use super::{
-    event::Happening,
+    event::SimEvent,
     leadership::{FollowedSource, SourceWork},
     repository::UNREACHABLE,
     world::World,
@@ -65,7 +65,7 @@ impl World {
         let term = leading.term;
         if leading.look_at.is_none_or(|before| at < before) {
             leading.look_at = Some(at);
-            self.schedule(at, Happening::Look { term });
+            self.schedule(at, SimEvent::Look { term });
         }
     }
 
@@ -82,7 +82,7 @@ impl World {
             leading.sources.values_mut().for_each(|source| source.follower.hint());
         }
         while let Some((leading, view)) = self.leads()
-            && let Some((source, work)) = leading.next_for_sources(&view, (now, clock))
+            && let Some((source, work)) = leading.next_for_sources(&view, now, clock)
         {
             match work {
                 SourceWork::Keep(_, KeepWork::RollBack(bad)) => {

@@ -39,7 +39,7 @@ pub(super) struct Story {
 #[derive(Clone, Debug)]
 struct Line {
     clock: String,
-    verb: String,
+    keyword: String,
     text: String,
 }
 
@@ -60,24 +60,24 @@ impl Story {
     }
 
     /// Hides or shows the events with this verb.
-    pub(super) fn hide(&mut self, verb: &str, hidden: bool) {
+    pub(super) fn hide(&mut self, keyword: &str, hidden: bool) {
         if hidden {
-            self.hidden.insert(verb.to_owned());
+            self.hidden.insert(keyword.to_owned());
         } else {
-            self.hidden.remove(verb);
+            self.hidden.remove(keyword);
         }
     }
 
     /// Adds an event. Events with the same verb and time share a line.
-    pub(super) fn tell(&mut self, now: Timestamp, verb: &str, what: &str) {
-        if self.is_muted || self.hidden.contains(verb.trim_end_matches(':')) {
+    pub(super) fn tell(&mut self, now: Timestamp, keyword: &str, what: &str) {
+        if self.is_muted || self.hidden.contains(keyword.trim_end_matches(':')) {
             return;
         }
         let (clock, text) = (self.clock(now), self.names.shorten(what));
         if let Some(last) = self.lines.last_mut()
-            && (&last.clock, last.verb.as_str()) == (&clock, verb)
+            && (&last.clock, last.keyword.as_str()) == (&clock, keyword)
             && last.text.len() + text.len() < LINE_MAX
-            && SHARED.contains(&verb)
+            && SHARED.contains(&keyword)
         {
             // Sorted, so that the order of events at the same time does not matter.
             let mut all: Vec<&str> = last.text.split(", ").chain([text.as_str()]).collect();
@@ -85,7 +85,7 @@ impl Story {
             last.text = all.join(", ");
             return;
         }
-        self.lines.push(Line { clock, verb: verb.to_owned(), text });
+        self.lines.push(Line { clock, keyword: keyword.to_owned(), text });
     }
 
     /// Adds a text without a time: the answer to a question.
@@ -95,7 +95,11 @@ impl Story {
         }
         let text = self.names.shorten(text.trim_end());
         let kept: Vec<&str> = text.lines().filter(|l| !l.trim().is_empty()).collect();
-        self.lines.push(Line { clock: String::new(), verb: String::new(), text: kept.join("\n") });
+        self.lines.push(Line {
+            clock: String::new(),
+            keyword: String::new(),
+            text: kept.join("\n"),
+        });
     }
 
     /// Returns and removes the lines since the last call.
@@ -105,7 +109,7 @@ impl Story {
             if line.clock.is_empty() {
                 text += &format!("{}\n", line.text);
             } else {
-                text += &format!("{:<8} {} {}\n", line.clock, line.verb, line.text);
+                text += &format!("{:<8} {} {}\n", line.clock, line.keyword, line.text);
             }
         }
         text

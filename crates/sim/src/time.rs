@@ -2,7 +2,7 @@
 
 use model::Timestamp;
 
-use super::{event::Happening, world::World};
+use super::{event::SimEvent, world::World};
 
 impl World {
     /// Runs all events up to a certain time.
@@ -37,55 +37,55 @@ impl World {
         }
     }
 
-    fn happen(&mut self, what: Happening) {
+    fn happen(&mut self, what: SimEvent) {
         let term = self.leading.as_ref().map(|l| l.term);
         match what {
-            Happening::Elect => {
+            SimEvent::Elect => {
                 self.electing = false;
                 if self.leading.is_none() {
                     self.lead();
                 }
             }
-            Happening::Follow { server } => self.log.follow(server),
-            Happening::Drive { term: t } if term == Some(t) => self.drive(),
-            Happening::Look { term: t } if term == Some(t) => self.follow(),
-            Happening::Export { term: t } if term == Some(t) => self.export(),
-            Happening::Tell { term: t } if term == Some(t) => self.tell_agents(),
-            Happening::Drive { .. }
-            | Happening::Look { .. }
-            | Happening::Export { .. }
-            | Happening::Tell { .. } => {}
-            Happening::Dial { node, epoch } => self.dial(&node, epoch),
-            Happening::Beat { node, session } => self.beat(&node, session),
-            Happening::Silent { node, session } => self.agent_closes(&node, session),
-            Happening::ToAgent { node, session, message } => {
-                self.agent_hears(&node, session, *message);
+            SimEvent::Follow { server } => self.log.follow(server),
+            SimEvent::Drive { term: t } if term == Some(t) => self.drive(),
+            SimEvent::Look { term: t } if term == Some(t) => self.follow(),
+            SimEvent::Export { term: t } if term == Some(t) => self.export(),
+            SimEvent::Tell { term: t } if term == Some(t) => self.dispatch_to_agents(),
+            SimEvent::Drive { .. }
+            | SimEvent::Look { .. }
+            | SimEvent::Export { .. }
+            | SimEvent::Tell { .. } => {}
+            SimEvent::Dial { node, epoch } => self.dial(&node, epoch),
+            SimEvent::Beat { node, session } => self.beat(&node, session),
+            SimEvent::Silent { node, session } => self.agent_closes(&node, session),
+            SimEvent::ToAgent { node, session, message } => {
+                self.deliver_to_agent(&node, session, *message);
             }
-            Happening::ToServer { node, session, message } => {
-                self.server_hears(&node, session, *message);
+            SimEvent::ToServer { node, session, message } => {
+                self.deliver_to_server(&node, session, *message);
             }
-            Happening::Deed { node, epoch, boot, effect } => {
-                self.deed(&node, epoch, boot, *effect);
+            SimEvent::EffectDone { node, epoch, boot, effect } => {
+                self.finish_effect(&node, epoch, boot, *effect);
             }
-            Happening::Exit { node, boot, ending } => self.exit(&node, boot, &ending),
-            Happening::Tick { node, epoch } => self.tick(&node, epoch),
-            Happening::Save { node, epoch } => {
+            SimEvent::Exit { node, boot, ending } => self.exit(&node, boot, &ending),
+            SimEvent::Tick { node, epoch } => self.tick(&node, epoch),
+            SimEvent::Save { node, epoch } => {
                 if let Some(node) = self.nodes.get_mut(&node)
                     && let Some(agent) = node.agent.as_ref().filter(|a| a.epoch == epoch)
                 {
                     node.disk = agent.manager.desired().clone();
                 }
             }
-            Happening::Programmed { node, epoch, generation } => {
+            SimEvent::Programmed { node, epoch, generation } => {
                 let clock = self.clock_of(&node);
                 if let Some(own) = self.nodes.get_mut(&node).filter(|own| own.epoch == epoch) {
-                    let wants = own.programmed(generation, clock);
-                    self.carry(&node, wants);
+                    let output = own.programmed(generation, clock);
+                    self.perform_output(&node, output);
                 }
             }
-            Happening::Call { client } => self.call(client),
-            Happening::Serve(request) => self.serve(request),
-            Happening::Repeat(repeat) => self.repeat(*repeat),
+            SimEvent::Call { client } => self.call(client),
+            SimEvent::Serve(request) => self.serve(request),
+            SimEvent::Repeat(repeat) => self.repeat(*repeat),
         }
     }
 }

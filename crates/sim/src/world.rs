@@ -13,7 +13,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use render::FileResult;
 
 use super::{
-    chat::Chat, clients::Client, coverage::Coverage, defect::Defect, event::Happening,
+    chat::Chat, clients::Client, coverage::Coverage, defect::Defect, event::SimEvent,
     history::History, leadership::Leadership, log::Log, machine::Behaviour, node::Node,
     outages::Outages, repository::Repository, story::Story,
 };
@@ -32,7 +32,7 @@ const EXAMINE_EVERY: usize = 64;
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) now: Timestamp,
-    pub(super) queue: BTreeMap<(Timestamp, u64), Happening>,
+    pub(super) queue: BTreeMap<(Timestamp, u64), SimEvent>,
     pub(super) count: u64,
     pub(super) rng: StdRng,
     pub(super) log: Log,
@@ -146,7 +146,7 @@ impl World {
         self.log.examine_every = EXAMINE_EVERY;
     }
 
-    pub(super) fn schedule(&mut self, at: Timestamp, what: Happening) {
+    pub(super) fn schedule(&mut self, at: Timestamp, what: SimEvent) {
         self.count += 1;
         self.queue.insert((at.max(self.now), self.count), what);
     }

@@ -15,12 +15,12 @@ use serde_json::json;
 use state::{MAIN_SOURCE, View};
 
 use super::{
+    commands::{CommandResult, Stage},
     manifest,
     mirror::Mirror,
     repository::{Delivery, PROTECTED, Tree, UNREACHABLE, changed},
     rollback::problems_of,
     source::Reading,
-    verbs::{Stage, VerbResult},
     world::World,
 };
 
@@ -47,7 +47,7 @@ impl Stage {
         workload: &str,
         replicas: Option<u32>,
         name: &str,
-    ) -> VerbResult {
+    ) -> CommandResult {
         let view = self.world.view().ok_or("nobody leads")?;
         let (namespace, app) = manifest::split(workload);
         let mut keys = kinds::workloads().into_iter().map(|kind| Key::new(kind, namespace, app));
@@ -68,7 +68,7 @@ impl Stage {
     }
 
     /// Runs `mainstay rollback`.
-    pub(super) fn roll_back(&mut self, target: Option<&str>, name: &str) -> VerbResult {
+    pub(super) fn roll_back(&mut self, target: Option<&str>, name: &str) -> CommandResult {
         let target = target.map(|target| self.commit_id(target)).transpose()?;
         self.request(name, &Request::Rollback(target));
         Ok(())

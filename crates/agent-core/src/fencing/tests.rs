@@ -20,7 +20,7 @@ fn roster(serial: u64, members: &str) -> Roster {
 /// A node whose last lease from a leader is of this second.
 fn fence(name: &str, roster: &Roster, heard: u64) -> Fence {
     let mut fence = Fence::new(NodeName::new(name), LEASE, FenceRecord::default(), at(0));
-    fence.hear(clocks(heard).now, Some(roster.clone()), clocks(heard));
+    fence.renew(clocks(heard).now, Some(roster.clone()), clocks(heard));
     fence
 }
 
@@ -99,7 +99,7 @@ fn a_later_roster_is_adopted_only_during_the_lease() {
     let mut late = fence("a", &old, 10);
     assert!(!renews(&mut late, &[&b], 130));
     assert_eq!(late.roster(), Some(&old));
-    own.hear(clocks(70).now, Some(old), clocks(70));
+    own.renew(clocks(70).now, Some(old), clocks(70));
     assert_eq!(own.roster(), Some(&new), "from a deposed leader");
 }
 
@@ -107,9 +107,9 @@ fn a_later_roster_is_adopted_only_during_the_lease() {
 fn a_roster_counts_in_its_cluster_alone() {
     let roster = roster(1, "ab");
     let mut moved = fence("b", &roster, 10);
-    moved.greet("one");
+    moved.set_cluster("one");
     assert_eq!(moved.roster(), Some(&roster));
-    moved.greet("two");
+    moved.set_cluster("two");
     assert!(!renews(&mut fence("a", &roster, 10), &[&moved], 40));
     let other = Roster { cluster: "two".into(), ..roster.clone() };
     assert!(!renews(&mut fence("a", &roster, 10), &[&fence("b", &other, 10)], 40));
@@ -130,8 +130,8 @@ fn witnesses_are_asked_only_when_it_helps() {
 fn nothing_makes_a_lease_longer() {
     let heard_at = |length: u64| {
         let mut fence = Fence::new(NodeName::new("a"), at(length), FenceRecord::default(), at(0));
-        fence.hear(clocks(200).now, None, clocks(201));
-        fence.hear(clocks(3600).now, None, clocks(205));
+        fence.renew(clocks(200).now, None, clocks(201));
+        fence.renew(clocks(3600).now, None, clocks(205));
         fence.heard_at(clocks(210))
     };
     assert_eq!(heard_at(120), Some(clocks(200).now));

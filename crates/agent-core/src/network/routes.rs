@@ -181,7 +181,8 @@ pub fn routes(peers: &Peers, tunnel: Tunnel, path_of: impl Fn(Cidr) -> Option<Pa
 /// refused, so that clients use the IPv4 address at once.
 pub fn ipv6_routes(
     routes: &Routes,
-    (pods, cluster): (Cidr<Ipv6Addr>, Cidr),
+    pods: Cidr<Ipv6Addr>,
+    cluster: Cidr,
     has_tunnel: bool,
     nodes: &BTreeMap<Cidr, Ipv6Addr>,
 ) -> Routes {
@@ -329,11 +330,13 @@ mod tests {
     fn ipv6_packets_follow_but_for_the_direct_path() {
         let range: Cidr = "10.244.2.0/24".parse().unwrap();
         let peers = Peers::from([(range, IpAddr::from([10, 0, 0, 2]))]);
-        let all = ("fd00::/64".parse().unwrap(), "10.244.0.0/16".parse().unwrap());
+        let (pods, cluster) = ("fd00::/64".parse().unwrap(), "10.244.0.0/16".parse().unwrap());
         let check = |path, has_tunnel, nodes: &BTreeMap<Cidr, Ipv6Addr>, expect: &str| {
             let routes = routes(&peers, Tunnel::Auto, |_| Some(path));
-            let lines: Vec<_> =
-                ipv6_routes(&routes, all, has_tunnel, nodes).into_iter().map(line).collect();
+            let lines: Vec<_> = ipv6_routes(&routes, pods, cluster, has_tunnel, nodes)
+                .into_iter()
+                .map(line)
+                .collect();
             let refusal = "fd00::af4:0/112 2 Nowhere".to_owned();
             let route = (!expect.is_empty()).then(|| format!("fd00::af4:200/120 0 {expect}"));
             assert_eq!(lines, [refusal].into_iter().chain(route).collect::<Vec<_>>());

@@ -17,8 +17,8 @@ use super::{
     status::ConditionState,
 };
 use crate::{
-    DesiredState, desired::Older, network::dns::SearchPath, node_status::pressure::Condition,
-    pod_manager::Settings,
+    DesiredState, desired::StaleGeneration, network::dns::SearchPath,
+    node_status::pressure::Condition, pod_manager::Settings,
 };
 
 /// Something that happened on the node or in its session.
@@ -101,7 +101,7 @@ pub enum Effect {
         only_services: bool,
     },
     /// Report that the leader sent an outdated generation, which was ignored.
-    RejectUpdate(Older),
+    RejectUpdate(StaleGeneration),
     /// Move claim directories into and out of the trash, and limit their sizes, to match these
     /// objects. Results in [`Event::VolumesSynced`].
     SyncVolumes(Objects),

@@ -117,7 +117,7 @@ impl NodeManager {
             }
             Event::SessionClosed => {
                 (self.session.is_open, self.session.has_survivors) = (false, false);
-                self.desired.drop_coming();
+                self.desired.discard_partial();
             }
             Event::Message(message) => self.handle_message(*message),
             Event::LeaseStored(ack) => self.send(ToServer::LeaseAck(ack)),
@@ -198,7 +198,7 @@ impl NodeManager {
 
     /// Whether a session is open with the cluster that the desired state belongs to.
     pub fn is_connected_to_own_cluster(&self) -> bool {
-        self.session.is_open && !self.desired.is_elsewhere()
+        self.session.is_open && !self.desired.is_switching_cluster()
     }
 
     /// The last status of the Service proxy.
@@ -252,14 +252,15 @@ impl NodeManager {
             self.effects.push(Effect::SetRoots(welcome.roots.clone()));
         }
         self.effects.push(Effect::SetCluster(welcome.cluster.clone()));
-        if self.desired.greet(welcome) {
+        if self.desired.set_welcome(welcome) {
             self.effects.push(Effect::Save { only_services: false });
         }
     }
 
     fn handle_update(&mut self, update: AssignmentUpdate) {
-        let (is_new_cluster, before) = (self.desired.is_elsewhere(), self.desired.objects.clone());
-        match self.desired.take(update) {
+        let (is_new_cluster, before) =
+            (self.desired.is_switching_cluster(), self.desired.objects.clone());
+        match self.desired.apply_update(update) {
             Ok(true) => {
                 let only_services = self.desired.objects.changes_since(&before).all(is_of_service);
                 self.effects.push(Effect::Save { only_services });
@@ -425,7 +426,9 @@ impl NodeManager {
     /// Reports the static pods whose mirror pods are outdated, and the status of new mirror pods.
     fn report_static_pods(&mut self) {
         let pods = self.desired.objects.of_kind::<Pod>(None);
-        if !static_pod::are_shown(&self.static_pods, pods) && self.desired.is_read(STATIC_PODS) {
+        if !static_pod::are_shown(&self.static_pods, pods)
+            && self.desired.server_supports(STATIC_PODS)
+        {
             self.send(ToServer::StaticPods(self.static_pods.clone()));
         }
         let observed = self.static_pods.iter().filter_map(|pod| self.pods.get(pod.uid()));
@@ -455,7 +458,7 @@ impl NodeManager {
     fn report_programmed(&mut self) {
         if let Some(generation) = self.status.proxy.programmed
             && generation <= self.desired.generation
-            && !self.desired.is_elsewhere()
+            && !self.desired.is_switching_cluster()
         {
             self.send(ToServer::Programmed(generation));
         }

@@ -119,7 +119,7 @@ mod tests {
         let roster =
             Roster { cluster: "one".into(), serial: Revision(7), members: [node.clone()].into() };
         let mut fence = Fence::new(node, LEASE, FenceRecord::default(), Duration::ZERO);
-        fence.hear(Timestamp(5_000_000), Some(roster.clone()), clocks(5000, 100));
+        fence.renew(Timestamp(5_000_000), Some(roster.clone()), clocks(5000, 100));
         let mut first = files();
         first.store(&fence, clocks(5000, 100));
         assert_eq!(first.stored_roster(), Some(Revision(7)));
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(files().load(clocks(5510, 610)).renewal, Some(Duration::from_secs(600)));
         assert_eq!(files().load(clocks(1000, 610)).renewal, None);
 
-        fence.greet("two");
+        fence.set_cluster("two");
         first.store(&fence, clocks(5510, 610));
         assert_eq!(files().load(clocks(5510, 610)).roster, None);
     }

@@ -99,15 +99,15 @@ impl Servers {
 
     /// The object at this path.
     pub(crate) async fn get(&self, path: &str) -> Result<Value, Error> {
-        self.ask(Method::GET, path, Bytes::new()).await
+        self.request(Method::GET, path, Bytes::new()).await
     }
 
     pub(crate) async fn post(&self, path: &str, body: &Value) -> Result<Value, Error> {
-        self.ask(Method::POST, path, body.to_string().into()).await
+        self.request(Method::POST, path, body.to_string().into()).await
     }
 
     /// The first answer of a server; a refusal is an answer too.
-    async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Error> {
+    async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Error> {
         let addresses = self.addresses.borrow().clone();
         let mut last = "no server is known".to_owned();
         for address in &addresses {

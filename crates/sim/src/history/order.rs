@@ -10,13 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Answer, Call, Content, Deed};
+use super::{Answer, Call, Content, Operation};
 
 /// Stands for each content that no client has seen.
 const UNSEEN: Content = Some(u64::MAX);
 
 /// Numbers of writes without an answer.
-type SilentWrites = BTreeMap<Deed, usize>;
+type SilentWrites = BTreeMap<Operation, usize>;
 
 /// What an order of the calls so far means for later calls.
 #[derive(Clone, Debug, Default)]
@@ -46,18 +46,18 @@ pub(super) fn unexplained(calls: &[&Call]) -> Option<String> {
     let (open, silent) = Default::default();
     let mut search = Search { calls, open, silent, orders: vec![Order::default()] };
     for (place, number) in places {
-        let Call { object, deed, answer, end, .. } = calls[number];
-        match (end, *deed) {
-            (None, Deed::Read) => {}
-            (None, Deed::Write(to)) => search.allow(Deed::Write(blur(to))),
-            (None, Deed::Exchange { from, to }) => {
-                search.allow(Deed::Exchange { from, to: blur(to) });
+        let Call { object, operation, answer, end, .. } = calls[number];
+        match (end, *operation) {
+            (None, Operation::Read) => {}
+            (None, Operation::Write(to)) => search.allow(Operation::Write(blur(to))),
+            (None, Operation::Exchange { from, to }) => {
+                search.allow(Operation::Exchange { from, to: blur(to) });
             }
             (Some(end), _) if *end != place => drop(search.open.insert(number)),
             (Some(_), _) => {
                 let content = search.orders.first()?.content;
                 if !search.end(number) {
-                    let what = format!("{answer:?} to {deed:?}: {content:?}");
+                    let what = format!("{answer:?} to {operation:?}: {content:?}");
                     return Some(format!("{object}: no order of all calls explains {what}"));
                 }
             }
@@ -68,7 +68,7 @@ pub(super) fn unexplained(calls: &[&Call]) -> Option<String> {
 
 impl Search<'_> {
     /// Lets one more write count from now on, or never.
-    fn allow(&mut self, write: Deed) {
+    fn allow(&mut self, write: Operation) {
         *self.silent.entry(write).or_default() += 1;
     }
 
@@ -101,16 +101,17 @@ impl Search<'_> {
 
     /// The order with each write without an answer that can come next.
     fn with_silent_write(&self, order: &Order) -> impl Iterator<Item = Order> {
-        let exchange = |to| Deed::Exchange { from: order.content, to };
-        let blind = self.silent.range(Deed::Write(None)..=Deed::Write(UNSEEN));
+        let exchange = |to| Operation::Exchange { from: order.content, to };
+        let blind = self.silent.range(Operation::Write(None)..=Operation::Write(UNSEEN));
         let all = blind.chain(self.silent.range(exchange(None)..=exchange(UNSEEN)));
         all.filter(|(write, count)| order.uses(write) < **count).filter_map(|(write, _)| {
-            let (Deed::Write(content) | Deed::Exchange { to: content, .. }) = *write else {
+            let (Operation::Write(content) | Operation::Exchange { to: content, .. }) = *write
+            else {
                 return None;
             };
             let mut next = Order { content, ..order.clone() };
             // A content never comes back, so that its exchange needs no count.
-            if !matches!(write, Deed::Exchange { from: Some(_), .. }) {
+            if !matches!(write, Operation::Exchange { from: Some(_), .. }) {
                 *next.used.entry(*write).or_default() += 1;
             }
             Some(next)
@@ -143,7 +144,7 @@ fn keep(orders: &mut Vec<Order>, order: &Order) -> bool {
 }
 
 impl Order {
-    fn uses(&self, write: &Deed) -> usize {
+    fn uses(&self, write: &Operation) -> usize {
         self.used.get(write).copied().unwrap_or(0)
     }
 
@@ -157,8 +158,8 @@ impl Order {
 impl Call {
     /// The content that the client has read, or expects.
     fn seen(&self) -> Option<Content> {
-        match (self.deed, self.answer) {
-            (_, Answer::Found(content)) | (Deed::Exchange { from: content, .. }, _) => {
+        match (self.operation, self.answer) {
+            (_, Answer::Found(content)) | (Operation::Exchange { from: content, .. }, _) => {
                 Some(content)
             }
             _ => None,
@@ -167,18 +168,20 @@ impl Call {
 
     /// The content after the call, if its answer fits the content before it.
     fn after(&self, before: Content) -> Option<Content> {
-        match (self.deed, self.answer) {
-            (Deed::Read, Answer::Found(found)) => (found == before).then_some(before),
-            (Deed::Read, _) => Some(before),
-            (Deed::Write(None), Answer::Refused) => before.is_none().then_some(None),
-            (Deed::Write(None), Answer::Done(_)) => before.is_some().then_some(None),
-            (Deed::Write(to), Answer::Done(_) | Answer::Silence) => Some(to),
-            (Deed::Exchange { from, to }, Answer::Done(_) | Answer::Silence) => {
+        match (self.operation, self.answer) {
+            (Operation::Read, Answer::Found(found)) => (found == before).then_some(before),
+            (Operation::Read, _) => Some(before),
+            (Operation::Write(None), Answer::Refused) => before.is_none().then_some(None),
+            (Operation::Write(None), Answer::Done(_)) => before.is_some().then_some(None),
+            (Operation::Write(to), Answer::Done(_) | Answer::Silence) => Some(to),
+            (Operation::Exchange { from, to }, Answer::Done(_) | Answer::Silence) => {
                 (from == before).then_some(to)
             }
-            (Deed::Exchange { from, .. }, Answer::Refused) => (from != before).then_some(before),
-            (Deed::Write(_), Answer::Refused | Answer::Found(_))
-            | (Deed::Exchange { .. }, Answer::Found(_)) => None,
+            (Operation::Exchange { from, .. }, Answer::Refused) => {
+                (from != before).then_some(before)
+            }
+            (Operation::Write(_), Answer::Refused | Answer::Found(_))
+            | (Operation::Exchange { .. }, Answer::Found(_)) => None,
         }
     }
 }
@@ -195,20 +198,27 @@ mod tests {
         let (mut history, mut content, mut read) = (History::default(), None, None);
         let mut open: Vec<(usize, Answer)> = vec![];
         for number in 1..=count {
-            let deeds = [None, read].map(|from| Deed::Exchange { from, to: Some(number) });
-            let deeds = [deeds, [Deed::Write(Some(number)), Deed::Write(None)], [Deed::Read; 2]];
-            let deed = deeds.as_flattened()[rng.random_range(0..6)];
-            let call = history.begin("a", deed);
-            let (answer, after) = match deed {
-                Deed::Read => (Answer::Found(content), content),
-                Deed::Write(None) if content.is_none() => (Answer::Refused, content),
-                Deed::Exchange { from, .. } if from != content => (Answer::Refused, content),
-                Deed::Write(to) | Deed::Exchange { to, .. } => (Answer::Done(Revision(number)), to),
+            let operations =
+                [None, read].map(|from| Operation::Exchange { from, to: Some(number) });
+            let operations = [
+                operations,
+                [Operation::Write(Some(number)), Operation::Write(None)],
+                [Operation::Read; 2],
+            ];
+            let operation = operations.as_flattened()[rng.random_range(0..6)];
+            let call = history.begin("a", operation);
+            let (answer, after) = match operation {
+                Operation::Read => (Answer::Found(content), content),
+                Operation::Write(None) if content.is_none() => (Answer::Refused, content),
+                Operation::Exchange { from, .. } if from != content => (Answer::Refused, content),
+                Operation::Write(to) | Operation::Exchange { to, .. } => {
+                    (Answer::Done(Revision(number)), to)
+                }
             };
             let fate = rng.random_range(0..6);
             content = if fate == 0 { content } else { after };
             if fate > 1 {
-                read = if deed == Deed::Read { content } else { read };
+                read = if operation == Operation::Read { content } else { read };
                 open.push((call, answer));
             }
             while open.len() > if number == count { 0 } else { rng.random_range(0..3) } {
@@ -258,7 +268,7 @@ mod tests {
     fn a_long_history_with_many_lost_answers_is_judged() {
         let mut history = history(&mut StdRng::seed_from_u64(1), 600);
         assert!(is_explained(&history));
-        let call = history.begin("a", Deed::Read);
+        let call = history.begin("a", Operation::Read);
         history.end(call, Answer::Found(Some(601)));
         assert!(!is_explained(&history));
     }

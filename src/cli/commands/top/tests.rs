@@ -41,7 +41,7 @@ fn screen(list: List) -> Screen {
     screen
 }
 
-fn check(screen: &Screen, (width, height): (u16, u16), expected: Expect) {
+fn check(screen: &Screen, width: u16, height: u16, expected: Expect) {
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(screen, buffer.area, &mut buffer);
     let row = |y: u16| {
@@ -65,7 +65,8 @@ fn press(screen: &mut Screen, keys: &str) -> Effect {
 fn each_list_fits_its_terminal() {
     check(
         &screen(List::Commits),
-        (80, 6),
+        80,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
          1 Commits   2 Workloads   3 Pods   4 Nodes
@@ -77,7 +78,8 @@ fn each_list_fits_its_terminal() {
     );
     check(
         &screen(List::Workloads),
-        (80, 6),
+        80,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
          1 Commits   2 Workloads   3 Pods   4 Nodes
@@ -89,7 +91,8 @@ fn each_list_fits_its_terminal() {
     );
     check(
         &screen(List::Pods),
-        (80, 7),
+        80,
+        7,
         expect![[r#"
         9f8e7d6 Healthy
          1 Commits   2 Workloads   3 Pods   4 Nodes
@@ -102,7 +105,8 @@ fn each_list_fits_its_terminal() {
     );
     check(
         &screen(List::Nodes),
-        (60, 6),
+        60,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
          1 Commits   2 Workloads   3 Pods   4 Nodes
@@ -131,7 +135,8 @@ fn keys_choose_lines_and_ask_about_them() {
     pods.append(vec!["WHAT  NAME".to_owned(), "pod   web-1-2".to_owned()]);
     check(
         &pods,
-        (60, 6),
+        60,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
         why pod/web-1-2
@@ -174,7 +179,8 @@ fn a_log_is_followed_at_its_end_and_stays_where_it_is_read() {
     pods.append(lines(0..10));
     check(
         &pods,
-        (20, 6),
+        20,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
         log of pod/web-1-0
@@ -188,7 +194,8 @@ fn a_log_is_followed_at_its_end_and_stays_where_it_is_read() {
     pods.append(lines(10..12));
     check(
         &pods,
-        (20, 6),
+        20,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
         log of pod/web-1-0
@@ -201,7 +208,8 @@ fn a_log_is_followed_at_its_end_and_stays_where_it_is_read() {
     press(&mut pods, "G");
     check(
         &pods,
-        (20, 6),
+        20,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
         log of pod/web-1-0
@@ -214,7 +222,8 @@ fn a_log_is_followed_at_its_end_and_stays_where_it_is_read() {
     pods.append(vec!["a line that is wider than this".to_owned()]);
     check(
         &pods,
-        (20, 6),
+        20,
+        6,
         expect![[r#"
         9f8e7d6 Healthy
         log of pod/web-1-0

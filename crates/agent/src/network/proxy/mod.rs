@@ -416,8 +416,8 @@ impl Loop {
             want.extend([refusal_of_strangers(self.config.facts.cluster_cidr)]);
         }
         if let Some(pods) = self.config.network.ipv6 {
-            let all = (pods, self.config.facts.cluster_cidr);
-            want.extend(ipv6_routes(&want, all, tunnel != Tunnel::Never, &self.ipv6_nodes));
+            let (cluster, has_tunnel) = (self.config.facts.cluster_cidr, tunnel != Tunnel::Never);
+            want.extend(ipv6_routes(&want, pods, cluster, has_tunnel, &self.ipv6_nodes));
         }
         let synced = routes::sync(&netns, &want).await;
         let count = |path: fn(&Path) -> bool| used.values().filter(|used| path(used)).count();

@@ -193,11 +193,11 @@ fn put_entrance(
 ) {
     let key = front(&entrance.front, port.protocol, port.family);
     let keep = if entrance.pods_keep_address { Keep::Pods } else { Keep::None };
-    if let Some(chain) = put_choice(table, facts, port, entrance, (keep, entrance.scope)) {
+    if let Some(chain) = put_choice(table, facts, port, entrance, keep, entrance.scope) {
         table.put("services", key.clone(), format!("goto {chain}"));
     }
     if entrance.has_outsiders && !port.endpoints.cluster.is_empty() {
-        let chain = put_choice(table, facts, port, entrance, (Keep::All, Scope::Local));
+        let chain = put_choice(table, facts, port, entrance, Keep::All, Scope::Local);
         // Without a local endpoint nothing is translated, and `refusals` drops the packet.
         let verdict = chain.map_or("accept".to_owned(), |chain| format!("goto {chain}"));
         table.put("outsiders", key.clone(), verdict);
@@ -225,7 +225,8 @@ fn put_choice(
     facts: &Facts<IpAddr>,
     port: &Port<'_>,
     entrance: &Entrance<'_>,
-    (keep, scope): (Keep, Scope),
+    keep: Keep,
+    scope: Scope,
 ) -> Option<SmolStr> {
     let endpoints = port.endpoints.within(scope);
     if endpoints.is_empty() {
@@ -243,7 +244,7 @@ fn put_choice(
         table.chain(chain.clone(), "", choice.rules(facts));
     }
     match port.affinity {
-        Some(seconds) => Some(put_sticky(table, facts, port, (choice, scope), seconds)),
+        Some(seconds) => Some(put_sticky(table, facts, port, choice, scope, seconds)),
         None => Some(chain),
     }
 }
@@ -313,7 +314,8 @@ fn put_sticky(
     table: &mut Contents,
     facts: &Facts<IpAddr>,
     port: &Port<'_>,
-    (choice, scope): (Choice, Scope),
+    choice: Choice,
+    scope: Scope,
     seconds: i32,
 ) -> SmolStr {
     let (name, protocol) = (port.full_name(), number(port.protocol));

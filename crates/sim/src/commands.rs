@@ -29,7 +29,7 @@ pub(super) struct Stage {
     pub(super) folder: String,
 }
 
-pub(super) type VerbResult = Result<(), String>;
+pub(super) type CommandResult = Result<(), String>;
 
 impl Stage {
     pub(super) fn new(world: World) -> Self {
@@ -58,20 +58,20 @@ impl Stage {
     }
 
     /// Runs one command; `body` has the lines below it.
-    pub(super) fn perform(&mut self, command: &str, body: &str) -> VerbResult {
+    pub(super) fn perform(&mut self, command: &str, body: &str) -> CommandResult {
         let words: Vec<&str> = command.split_whitespace().collect();
-        let Some((verb, rest)) = words.split_first() else { return Ok(()) };
+        let Some((keyword, rest)) = words.split_first() else { return Ok(()) };
         if let Some(command) = command.strip_prefix("try ") {
             // What cannot be done now is left.
             let _refused = self.perform(command, body);
             return Ok(());
         }
         self.pull();
-        let needs_servers = !["servers", "hide", "chaos", "chat"].contains(verb);
+        let needs_servers = !["servers", "hide", "chaos", "chat"].contains(keyword);
         if needs_servers && self.world.log.servers.is_empty() {
             self.world.add_servers(1);
         }
-        match (*verb, rest) {
+        match (*keyword, rest) {
             ("servers", [count]) => self.world.add_servers(parse(count)?),
             ("nodes", rest) => self.nodes(rest)?,
             ("deploy", [name, words @ ..]) => self.deploy(name, words),
@@ -123,15 +123,15 @@ impl Stage {
                 self.world.run_until(until);
             }
             ("check", []) => self.world.examine_rest(),
-            ("hide", verbs) => verbs.iter().for_each(|v| self.world.story.hide(v, true)),
-            ("tell", verbs) => verbs.iter().for_each(|v| self.world.story.hide(v, false)),
+            ("hide", commands) => commands.iter().for_each(|v| self.world.story.hide(v, true)),
+            ("tell", commands) => commands.iter().for_each(|v| self.world.story.hide(v, false)),
             ("image", [image, how @ ..]) => self.image(image, how)?,
             ("chaos", [seed]) => self.world.begin_chaos(parse(seed)?),
             ("chat", []) => self.world.chat = Some(Chat::default()),
             ("chat", [state]) => self.set_chat(state)?,
             ("clients", [count]) => self.world.set_clients(parse(count)?),
             ("peace", []) => self.make_peace(),
-            _ => return self.perform_fault(verb, rest),
+            _ => return self.perform_fault(keyword, rest),
         }
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Stage {
         }
     }
 
-    pub(super) fn revert(&mut self, bad: &str, name: &str) -> VerbResult {
+    pub(super) fn revert(&mut self, bad: &str, name: &str) -> CommandResult {
         let id = self.commit_id(bad)?;
         let tree = self.world.repository.reverted(&id).ok_or_else(|| format!("no {bad}"))?;
         let message = format!("Revert \"{bad}\"\n\nThis reverts commit {}.\n", id.as_str());
@@ -223,7 +223,7 @@ impl Stage {
 
     // --- time ---
 
-    fn settle(&mut self, limit: &[&str]) -> VerbResult {
+    fn settle(&mut self, limit: &[&str]) -> CommandResult {
         let limit = limit.first().map_or(Ok(SETTLE), |limit| span(limit))?;
         match self.world.settle(limit) {
             Rest::Reached => self.world.examine_rest(),
@@ -237,7 +237,7 @@ impl Stage {
 
     // --- machines ---
 
-    fn nodes(&mut self, rest: &[&str]) -> VerbResult {
+    fn nodes(&mut self, rest: &[&str]) -> CommandResult {
         let (options, names): (Vec<&str>, Vec<&str>) = rest.iter().partition(|w| w.contains('='));
         let options = manifest::words(&options);
         let amount = |key: &str, usual: &str| {
@@ -255,7 +255,7 @@ impl Stage {
         Ok(())
     }
 
-    fn set_chat(&mut self, state: &str) -> VerbResult {
+    fn set_chat(&mut self, state: &str) -> CommandResult {
         let chat = self.world.chat.as_mut().ok_or("`chat` comes before the first server")?;
         (chat.is_down, chat.is_mute) = match state {
             "down" => (true, false),
@@ -266,7 +266,7 @@ impl Stage {
         Ok(())
     }
 
-    fn image(&mut self, image: &str, how: &[&str]) -> VerbResult {
+    fn image(&mut self, image: &str, how: &[&str]) -> CommandResult {
         let (behaviour, image) = (&mut self.world.behaviour, image.to_owned());
         match how {
             ["good"] => {

@@ -4,16 +4,16 @@ use k8s_openapi::api::core::v1::{Node as CoreNode, Pod};
 use model::{Key, NodeName};
 
 use super::{
+    commands::{CommandResult, Stage, parse, span},
     log::Disk,
-    verbs::{Stage, VerbResult, parse, span},
     world::World,
 };
 
 impl Stage {
     /// Runs a command about a fault, or else one about witnesses.
-    pub(super) fn perform_fault(&mut self, verb: &str, rest: &[&str]) -> VerbResult {
+    pub(super) fn perform_fault(&mut self, keyword: &str, rest: &[&str]) -> CommandResult {
         let world = &mut self.world;
-        match (verb, rest) {
+        match (keyword, rest) {
             ("kill", ["leader"]) => {
                 let leader = world.log.leader.ok_or("nobody leads")?;
                 world.kill_server(leader);
@@ -49,7 +49,7 @@ impl Stage {
             ("cut", [node, "from", server]) => {
                 world.cut_from(&known(world, node)?, server_of(world, server)?);
             }
-            ("tear", [node]) => world.tear(&known(world, node)?),
+            ("tear", [node]) => world.break_session(&known(world, node)?),
             ("deafen", [node]) => world.deafen(&known(world, node)?),
             ("delay", [node, time]) => {
                 let (node, delay) = (known(world, node)?, span(time)?);
@@ -82,13 +82,13 @@ impl Stage {
             ("delete", [key]) => {
                 world.delete(Key::parse(key).map_err(|e| e.to_string())?)?;
             }
-            _ => return self.perform_fencing(verb, rest),
+            _ => return self.perform_fencing(keyword, rest),
         }
         Ok(())
     }
 
     /// Ends every running container of a pod, or of all pods of a Deployment.
-    fn crash(&mut self, what: &str, code: i32) -> VerbResult {
+    fn crash(&mut self, what: &str, code: i32) -> CommandResult {
         let mut victims = Vec::new();
         for (node, machine) in self.world.nodes.iter().map(|(name, n)| (name, &n.machine)) {
             for (pod, _, id) in machine.running() {
@@ -106,7 +106,7 @@ impl Stage {
     }
 
     /// Ends one of all running containers; `choice` may be any number.
-    fn crash_any(&mut self, choice: usize) -> VerbResult {
+    fn crash_any(&mut self, choice: usize) -> CommandResult {
         let nodes = self.world.nodes.iter();
         let running = nodes.flat_map(|(name, node)| {
             node.machine.running().into_iter().map(|(_, _, id)| (name.clone(), id))
@@ -118,7 +118,7 @@ impl Stage {
     }
 
     /// Deletes one of all pods; `choice` may be any number.
-    fn delete_any(&mut self, choice: usize) -> VerbResult {
+    fn delete_any(&mut self, choice: usize) -> CommandResult {
         let view = self.world.view().ok_or("nobody leads")?;
         let pods = view.list::<Pod>(None).map(|(object, _)| object.key().clone());
         let pods: Vec<Key> = pods.collect();
@@ -126,7 +126,7 @@ impl Stage {
         self.world.delete(pod.clone())
     }
 
-    fn delete_pod(&mut self, pod: &str) -> VerbResult {
+    fn delete_pod(&mut self, pod: &str) -> CommandResult {
         let key = self.pod_key(pod)?;
         self.world.delete(key)
     }

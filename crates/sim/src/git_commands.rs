@@ -3,15 +3,15 @@
 use kinds::{GitSource, OnFailure, PathDeadline};
 
 use super::{
+    commands::{CommandResult, Stage, span},
     manifest,
-    verbs::{Stage, VerbResult, span},
 };
 
 impl Stage {
     /// Runs a command about the repository, or else a question.
-    pub(super) fn perform_git(&mut self, verb: &str, rest: &[&str]) -> VerbResult {
+    pub(super) fn perform_git(&mut self, keyword: &str, rest: &[&str]) -> CommandResult {
         let world = &mut self.world;
-        match (verb, rest) {
+        match (keyword, rest) {
             ("remote", ["down"]) => world.repository.is_down = true,
             ("remote", ["mute"]) => world.repository.is_mute = true,
             ("remote", ["slow", time]) => world.repository.delay = span(time)?,
@@ -55,7 +55,7 @@ impl Stage {
                 let text: String = view.list::<GitSource>(None).map(line).collect();
                 world.story.say(&text);
             }
-            _ => return self.ask(verb, rest),
+            _ => return self.ask(keyword, rest),
         }
         Ok(())
     }
