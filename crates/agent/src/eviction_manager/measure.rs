@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs, io,
-    os::unix::fs::MetadataExt,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -15,9 +14,6 @@ use k8s_openapi::api::core::v1::Pod;
 use nix::sys::statvfs::statvfs;
 
 use crate::{runtime::docker::DockerRuntime, stats::usage::Usage};
-
-/// The unit in which `stat` counts blocks, independent of the file system's block size.
-const BLOCK_BYTES: u64 = 512;
 
 /// Measures the machine.
 pub(super) struct Gauge {
@@ -130,29 +126,6 @@ fn processes_left(loadavg: &str, most: &str) -> Option<Supply> {
     Some(Supply { available: capacity.saturating_sub(all), capacity })
 }
 
-/// The bytes that a folder takes on its disk, as `du` counts them. Files that are deleted in the
-/// meantime do not count.
-pub(crate) fn folder_bytes(folder: &Path) -> io::Result<u64> {
-    let (mut bytes, mut waiting) = (0, vec![folder.to_owned()]);
-    let mut linked = std::collections::BTreeSet::new();
-    while let Some(path) = waiting.pop() {
-        let found = match fs::symlink_metadata(&path) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-            found => found?,
-        };
-        if found.nlink() < 2 || found.is_dir() || linked.insert((found.dev(), found.ino())) {
-            bytes += found.blocks() * BLOCK_BYTES;
-        }
-        if found.is_dir() {
-            match fs::read_dir(&path) {
-                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                entries => waiting.extend(entries?.flatten().map(|entry| entry.path())),
-            }
-        }
-    }
-    Ok(bytes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,17 +138,5 @@ mod tests {
         let left = Supply { available: 32_768 - 450, capacity: 32_768 };
         assert_eq!(processes_left("1.0 0.5 0.2 3/450 7777\n", "32768\n"), Some(left));
         assert_eq!((memory_left(""), processes_left("", "")), (None, None));
-    }
-
-    #[test]
-    fn a_file_with_two_names_counts_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let (empty, file) = (folder_bytes(dir.path()).unwrap(), dir.path().join("a"));
-        fs::write(&file, vec![1; 100_000]).unwrap();
-        fs::hard_link(&file, dir.path().join("b")).unwrap();
-        std::os::unix::fs::symlink("/", dir.path().join("root")).unwrap();
-        let more = folder_bytes(dir.path()).unwrap() - empty;
-        assert!((100_000..120_000).contains(&more), "{more}");
-        assert_eq!(folder_bytes(&dir.path().join("gone")).unwrap(), 0);
     }
 }

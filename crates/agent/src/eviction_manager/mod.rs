@@ -34,7 +34,6 @@ use tokio::{
     time::sleep,
 };
 
-pub(crate) use self::measure::folder_bytes;
 pub use self::pulled::PulledImages;
 use self::{measure::Gauge, pulled::Images, trash::Eraser};
 use super::{

@@ -5,21 +5,9 @@
 //! metrics takes one sample. A sample asks the engine about each container once; requests soon
 //! after get the same sample, so many scrapes do not cost more than a few.
 
-use std::{
-    collections::BTreeMap,
-    os::unix::fs::MetadataExt,
-    sync::{
-        Arc, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeMap, os::unix::fs::MetadataExt, sync::Arc, time::Duration};
 
-use agent_core::{
-    network::rules::Refusals,
-    node_status::pressure::{Signal, Supply},
-    pod::probe::{Kind, Outcome},
-};
+use agent_core::node_status::pressure::{Signal, Supply};
 use bollard::{
     Docker,
     models::{ContainerBlkioStatEntry, ContainerStatsResponse},
@@ -37,6 +25,8 @@ use tokio::{
 use super::{traffic, traffic::Traffic};
 use crate::{
     Health,
+    counters::{Calls, Loads, Probes},
+    filesystem::device_path,
     network::{conntrack::TableSize, dns},
     storage::claim_directories::{ClaimDirectories, FolderSpace},
 };
@@ -50,83 +40,6 @@ const LOOK_ONE: Duration = Duration::from_secs(2);
 const LOOK_ALL: Duration = Duration::from_secs(5);
 /// Most containers that are read at the same time.
 const LOOKS_TOGETHER: usize = 8;
-
-/// Requests to the engine, counted since the agent started.
-#[derive(Debug, Default)]
-pub struct Calls {
-    errors: AtomicU64,
-    silent: AtomicBool,
-}
-
-impl Calls {
-    /// Notes an answer of the engine, which may also be that an object does not exist.
-    pub(crate) fn answered(&self) {
-        self.silent.store(false, Ordering::Relaxed);
-    }
-
-    /// Notes that the engine refused a request.
-    pub(crate) fn refused(&self) {
-        self.answered();
-        self.errors.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Notes that the engine did not answer in time, or could not be reached.
-    pub(crate) fn unanswered(&self) {
-        self.silent.store(true, Ordering::Relaxed);
-        self.errors.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-/// The results of probes, by container, purpose and outcome.
-pub type ProbeCounts = BTreeMap<(String, &'static str, &'static str), u64>;
-
-/// Counts of probes since the agent started. The counts of containers that are gone are deleted.
-#[derive(Debug, Default)]
-pub struct Probes(std::sync::Mutex<ProbeCounts>);
-
-impl Probes {
-    /// Counts one probe of a container.
-    pub(crate) fn count(&self, container: &str, kind: Kind, outcome: &Outcome) {
-        let result = match outcome {
-            Outcome::Success => "successful",
-            Outcome::Failure(_) => "failed",
-            Outcome::Unknown => "unknown",
-        };
-        // The counts are valid even after a panic under the lock.
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *counts.entry((container.to_owned(), kind.as_str(), result)).or_default() += 1;
-    }
-
-    fn of(&self, running: &[Running]) -> ProbeCounts {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.retain(|(id, ..), _| running.iter().any(|of| of.id == *id));
-        counts.clone()
-    }
-}
-
-/// Loads of rules and the connections that they refuse, counted since the agent started.
-#[derive(Debug, Default)]
-pub struct Loads {
-    done: AtomicU64,
-    failed: AtomicU64,
-    refusals: std::sync::Mutex<Refusals>,
-}
-
-impl Loads {
-    /// Adds the refused connections of a listing of the node's rules.
-    pub(crate) fn count_refusals(&self, listing: &str) {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).add(listing);
-    }
-
-    fn refusals(&self) -> BTreeMap<String, u64> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).by_policy().clone()
-    }
-
-    pub(crate) fn count(&self, done: bool) {
-        let counter = if done { &self.done } else { &self.failed };
-        counter.fetch_add(1, Ordering::Relaxed);
-    }
-}
 
 /// A running container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -263,11 +176,11 @@ impl Vitals {
         let health = self.health.borrow().clone();
         let usage = self.usage(&health.running).await;
         Look {
-            docker_up: !self.calls.silent.load(Ordering::Relaxed),
-            docker_errors: self.calls.errors.load(Ordering::Relaxed),
+            docker_up: self.calls.is_up(),
+            docker_errors: self.calls.errors(),
             connections: TableSize::read(),
-            loads_done: self.loads.done.load(Ordering::Relaxed),
-            loads_failed: self.loads.failed.load(Ordering::Relaxed),
+            loads_done: self.loads.done(),
+            loads_failed: self.loads.failed(),
             refusals: self.loads.refusals(),
             names: self.names.counts(),
             usage,
@@ -288,7 +201,8 @@ impl Vitals {
             let of = running.iter().find(|of| of.id == id)?;
             Some((of.clone(), kind, result, count))
         };
-        self.probes.of(&running).into_iter().filter_map(of).collect()
+        let counts = self.probes.retain(|id| running.iter().any(|of| of.id == id));
+        counts.into_iter().filter_map(of).collect()
     }
 
     /// The space of the folders with the data of claims; none when the list cannot be read.
@@ -406,7 +320,7 @@ fn detail(stats: &ContainerStatsResponse) -> Detail {
 fn disks(entries: Option<&Vec<ContainerBlkioStatEntry>>) -> BTreeMap<String, (u64, u64)> {
     let mut disks: BTreeMap<String, (u64, u64)> = BTreeMap::new();
     for entry in entries.into_iter().flatten() {
-        let device = device(entry.major.unwrap_or_default(), entry.minor.unwrap_or_default());
+        let device = device_path(entry.major.unwrap_or_default(), entry.minor.unwrap_or_default());
         let (read, written) = disks.entry(device).or_default();
         match entry.op.as_deref() {
             Some("read" | "Read") => *read += entry.value.unwrap_or_default(),
@@ -435,20 +349,11 @@ impl RootDisk {
         let disk = nix::sys::statvfs::statvfs("/").ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
         Some(Self {
-            device: device(nix::sys::stat::major(number), nix::sys::stat::minor(number)),
+            device: device_path(nix::sys::stat::major(number), nix::sys::stat::minor(number)),
             size_bytes: bytes(disk.blocks()),
             used_bytes: bytes(disk.blocks().saturating_sub(disk.blocks_free())),
         })
     }
-}
-
-/// The path of a device (`/dev/sda`); its numbers when the device has no name.
-fn device(major: u64, minor: u64) -> String {
-    let numbers = format!("{major}:{minor}");
-    let about = std::fs::read_to_string(format!("/sys/dev/block/{numbers}/uevent"));
-    let about = about.unwrap_or_default();
-    let name = about.lines().find_map(|line| line.strip_prefix("DEVNAME="));
-    name.map_or(numbers, |name| format!("/dev/{name}"))
 }
 
 #[cfg(test)]
@@ -506,17 +411,5 @@ mod tests {
         let v2 = r#"{"memory_stats": {"usage": 90, "stats": {"anon": 30, "file": 60}}}"#;
         let detail = figures(running(), &stats(v2)).detail;
         assert_eq!((detail.rss_bytes, detail.cache_bytes), (30, 60));
-    }
-
-    #[test]
-    fn an_engine_is_up_until_it_is_silent() {
-        let calls = Calls::default();
-        calls.refused();
-        assert!(!calls.silent.load(Ordering::Relaxed));
-        calls.unanswered();
-        assert!(calls.silent.load(Ordering::Relaxed));
-        calls.answered();
-        assert!(!calls.silent.load(Ordering::Relaxed));
-        assert_eq!(calls.errors.load(Ordering::Relaxed), 2);
     }
 }

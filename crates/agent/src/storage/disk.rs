@@ -32,7 +32,7 @@ use super::{
     descriptor::remove_tree,
     sub_path,
 };
-use crate::{eviction_manager::folder_bytes, failpoint};
+use crate::{failpoint, filesystem::directory_bytes};
 
 /// Most bytes of a termination message (Kubernetes' own limit).
 pub const MESSAGE_BYTES_MAX: usize = 4096;
@@ -206,7 +206,7 @@ impl Disk {
     /// The size in bytes of a pod's volume on the disk.
     pub fn volume_bytes(&self, uid: &str, name: &str) -> io::Result<u64> {
         let pod = self.root.join("pods").join(component(uid)?);
-        folder_bytes(&pod.join("volumes").join(component(name)?))
+        directory_bytes(&pod.join("volumes").join(component(name)?))
     }
 
     /// The text of a seccomp profile, a file in `seccomp` in the agent's folder.

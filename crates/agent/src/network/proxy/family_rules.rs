@@ -10,8 +10,8 @@ use agent_core::network::{
     services::Services,
 };
 
-use super::{super::conntrack::Conntrack, chain, rules, rules::Rules};
-use crate::{command::Netns, stats::usage::Loads};
+use super::{super::conntrack::Conntrack, rules, rules::Rules};
+use crate::{command::Netns, counters::Loads, error::chain};
 
 /// The rules of one family in the kernel, and the UDP flows that they translate.
 pub(super) struct FamilyRules {

@@ -11,7 +11,6 @@ pub mod rules;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    error::Error,
     future::pending,
     net::{IpAddr, Ipv6Addr, SocketAddr},
     path::PathBuf,
@@ -53,7 +52,7 @@ use super::{
     reach::Reach,
     routes, tunnel,
 };
-use crate::{command::Netns, network, stats::usage::Loads};
+use crate::{command::Netns, counters::Loads, error::chain, network};
 
 /// Longest time for which an agent that stops waits for its last rules.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
@@ -632,15 +631,4 @@ impl Loop {
             differs
         });
     }
-}
-
-/// An error with its causes, in one line.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut below = error.source();
-    while let Some(cause) = below {
-        text = format!("{text}: {cause}");
-        below = cause.source();
-    }
-    text
 }

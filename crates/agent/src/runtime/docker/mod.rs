@@ -62,17 +62,16 @@ use super::{
 };
 use crate::{
     command::Netns,
+    counters::{Calls, Probes},
+    error::chain,
     eviction_manager::PulledImages,
     failpoint, network,
     network::{
-        Network,
-        proxy::chain,
-        veth,
+        Network, veth,
         veth::{Cable, Interfaces},
     },
     probes::http,
     session::servers::Servers,
-    stats::usage::{Calls, Probes},
     storage::disk::Disk,
 };
 

@@ -1,0 +1,131 @@
+//! Counters that the agent's subsystems increment and its metrics read.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use agent_core::{
+    network::rules::Refusals,
+    pod::probe::{Kind, Outcome},
+};
+
+/// Requests to the engine, counted since the agent started.
+#[derive(Debug, Default)]
+pub struct Calls {
+    errors: AtomicU64,
+    silent: AtomicBool,
+}
+
+impl Calls {
+    /// Whether the engine answered the last request.
+    pub(crate) fn is_up(&self) -> bool {
+        !self.silent.load(Ordering::Relaxed)
+    }
+
+    /// The number of requests that were refused or not answered.
+    pub(crate) fn errors(&self) -> u64 {
+        self.errors.load(Ordering::Relaxed)
+    }
+
+    /// Records an answer of the engine, which may also be that an object does not exist.
+    pub(crate) fn answered(&self) {
+        self.silent.store(false, Ordering::Relaxed);
+    }
+
+    /// Records that the engine refused a request.
+    pub(crate) fn refused(&self) {
+        self.answered();
+        self.errors.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records that the engine did not answer in time, or could not be reached.
+    pub(crate) fn unanswered(&self) {
+        self.silent.store(true, Ordering::Relaxed);
+        self.errors.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// The results of probes, by container, purpose and outcome.
+pub type ProbeCounts = BTreeMap<(String, &'static str, &'static str), u64>;
+
+/// Counts of probes since the agent started. The counts of containers that are gone are deleted.
+#[derive(Debug, Default)]
+pub struct Probes(Mutex<ProbeCounts>);
+
+impl Probes {
+    /// Counts one probe of a container.
+    pub(crate) fn count(&self, container: &str, kind: Kind, outcome: &Outcome) {
+        let result = match outcome {
+            Outcome::Success => "successful",
+            Outcome::Failure(_) => "failed",
+            Outcome::Unknown => "unknown",
+        };
+        // The counts are valid even after a panic under the lock.
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *counts.entry((container.to_owned(), kind.as_str(), result)).or_default() += 1;
+    }
+
+    /// Deletes the counts of containers that do not run, and returns the others.
+    pub(crate) fn retain(&self, is_running: impl Fn(&str) -> bool) -> ProbeCounts {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        counts.retain(|(id, ..), _| is_running(id));
+        counts.clone()
+    }
+}
+
+/// Loads of rules and the connections that they refuse, counted since the agent started.
+#[derive(Debug, Default)]
+pub struct Loads {
+    done: AtomicU64,
+    failed: AtomicU64,
+    refusals: Mutex<Refusals>,
+}
+
+impl Loads {
+    /// Adds the refused connections of a listing of the node's rules.
+    pub(crate) fn count_refusals(&self, listing: &str) {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).add(listing);
+    }
+
+    /// The refused packets, by policy.
+    pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).by_policy().clone()
+    }
+
+    /// The number of successful loads.
+    pub(crate) fn done(&self) -> u64 {
+        self.done.load(Ordering::Relaxed)
+    }
+
+    /// The number of failed loads.
+    pub(crate) fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
+    }
+
+    /// Counts one load.
+    pub(crate) fn count(&self, done: bool) {
+        let counter = if done { &self.done } else { &self.failed };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_engine_is_up_until_it_is_silent() {
+        let calls = Calls::default();
+        calls.refused();
+        assert!(calls.is_up());
+        calls.unanswered();
+        assert!(!calls.is_up());
+        calls.answered();
+        assert!(calls.is_up());
+        assert_eq!(calls.errors(), 2);
+    }
+}
