@@ -17,7 +17,7 @@ use mainstay::{
     agent::{
         pod_workers,
         pod_workers::Observation,
-        runtime::{docker::DockerRuntime, pause_image},
+        runtime::{PodRuntime, docker::DockerRuntime, pause_image},
         storage::{claim_directories::ClaimDirectories, disk::Disk},
     },
     agent_core::{NodeFacts, network::ipam::PodRange, pod::files::PodDns, pod_manager::Settings},
@@ -64,9 +64,9 @@ async fn with_agent(measurement: Measurement) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let at = |name: &str| dir.path().join(name);
     let disk = Disk::new(at("disk"), at("memory"), ClaimDirectories::new(at("volumes")));
-    let machine = DockerRuntime::connect(&node::socket(), disk).await?;
+    let machine = PodRuntime::new(node::runtime().await, disk);
     machine.join_pods_to(node::network(RANGE)).await?;
-    let docker = machine.docker();
+    let docker = node::engine().negotiate_version().await?;
     let facts = NodeFacts {
         name: NodeName::new("n1"),
         ip: "172.31.77.1".into(),

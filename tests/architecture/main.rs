@@ -8,6 +8,7 @@
 
 mod circles;
 mod code;
+mod docker_client;
 mod habits;
 mod rooms;
 mod words;

@@ -11,14 +11,14 @@ mod ingresses;
 mod manifests;
 
 use engine::{feed, texts};
+use mainstay::agent::runtime::docker::multiplex::Frames;
 use model::{Labels, Quantity, Selector};
 use render::{FileObject, render_file};
 use serde_json::Value;
 use sops::Keyring;
 use streaming::{
-    Sizes,
+    Sizes, Source,
     channels::{Commands, Packing, Ports},
-    multiplex::{Frames, Source},
     spdy::{Decoder, Encoder, Event},
 };
 

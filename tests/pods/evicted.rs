@@ -5,7 +5,10 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::Pod;
 use mainstay::{
-    agent::eviction_manager::{Rules, Upkeep},
+    agent::{
+        eviction_manager::{Rules, Upkeep},
+        runtime::docker::DockerRuntime,
+    },
     agent_core::node_status::pressure::{Condition, Signal, Threshold},
 };
 use serde_json::{Value, json};
@@ -30,7 +33,7 @@ fn evicted(p: &ObservedPod) -> bool {
     p.status.phase.as_deref() == Some("Failed") && p.status.reason.as_deref() == Some("Evicted")
 }
 
-fn upkeep(rules: Rules, dir: &Path, agent: &Agent) -> Upkeep {
+fn upkeep(rules: Rules, dir: &Path, agent: &Agent) -> Upkeep<DockerRuntime> {
     Upkeep::new(rules, dir.to_owned(), agent.handle.clone())
 }
 

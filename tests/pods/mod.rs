@@ -18,7 +18,11 @@ use mainstay::{
     agent::{
         pod_workers,
         pod_workers::{Observation, PodsHandle},
-        runtime::{LogOptions, Runtime, docker::DockerRuntime},
+        runtime::{
+            PodRuntime,
+            docker::DockerRuntime,
+            engine::{LogOptions, StreamService},
+        },
         storage::{claim_directories::ClaimDirectories, disk::Disk},
     },
     agent_core::{NodeFacts, network::ipam::PodRange, pod::files::PodDns, pod_manager::Settings},
@@ -45,7 +49,7 @@ impl Agent {
     async fn start(dir: &std::path::Path) -> Self {
         let claims = ClaimDirectories::new(dir.join("volumes"));
         let disk = Disk::new(dir.join("disk"), dir.join("memory"), claims);
-        let machine = DockerRuntime::connect(&node::socket(), disk).await.unwrap();
+        let machine = PodRuntime::new(node::runtime().await, disk);
         machine.join_pods_to(node::network(RANGE)).await.unwrap();
         let settings = Settings {
             node: NodeFacts {
@@ -373,7 +377,7 @@ fn pods_end_wait_and_say_why() {
         assert_eq!((end.exit_code, end.reason.as_deref()), (7, Some("Error")));
         // Docker itself would keep this connection open until the container starts again.
         let id = end.container_id.unwrap();
-        let machine = agent.handle.runtime().clone();
+        let machine = agent.handle.runtime().engine().clone();
         let command = Command::default();
         let attaching = machine.attach(id.trim_start_matches("docker://"), &command);
         let ended = tokio::time::timeout(DEADLINE, attaching).await.expect("it hangs");

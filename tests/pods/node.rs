@@ -19,7 +19,7 @@ use bollard::{
 use futures_util::StreamExt;
 use mainstay::agent::{
     network::Network,
-    runtime::{docker, pause_image},
+    runtime::{docker::DockerRuntime, pause_image},
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -105,7 +105,13 @@ pub(crate) fn socket() -> String {
     "/run/docker.sock".to_owned()
 }
 
-fn engine() -> Docker {
+/// The agent's connection to the node's Docker.
+pub(crate) async fn runtime() -> DockerRuntime {
+    DockerRuntime::connect(&socket()).await.unwrap()
+}
+
+/// A plain client of the node's Docker, for requests that the agent never makes.
+pub(crate) fn engine() -> Docker {
     Docker::connect_with_unix(&socket(), 60, bollard::API_DEFAULT_VERSION).unwrap()
 }
 
@@ -141,16 +147,14 @@ pub(crate) async fn load_image() {
 
 /// Loads the test program as images of these names, which run this command.
 pub(crate) async fn load_as(names: &[&str], entrypoint: &[&str]) {
-    let docker = engine().negotiate_version().await.unwrap();
+    let docker = runtime().await;
     let program = testpod();
     let file = pause_image::File { path: "testpod", mode: 0o755, bytes: &program };
     let dirs = ["proc", "sys", "dev", "etc", "tmp"].map(|d| format!("{d}/.keep"));
     let mut files = vec![file];
     files.extend(dirs.iter().map(|path| pause_image::File { path, mode: 0o644, bytes: b"" }));
     for name in names {
-        docker::load(&docker, pause_image::archive(name, &files, entrypoint).unwrap())
-            .await
-            .unwrap();
+        docker.load_image(pause_image::archive(name, &files, entrypoint).unwrap()).await.unwrap();
     }
 }
 

@@ -8,7 +8,10 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use mainstay::{
-    agent::eviction_manager::{Rules, Upkeep},
+    agent::{
+        eviction_manager::{Rules, Upkeep},
+        runtime::engine::ImageService,
+    },
     agent_core::node_status::image_gc::ImageRules,
 };
 use serde_json::{Value, json};
@@ -118,7 +121,7 @@ fn a_private_image_is_pulled_as_who_the_pod_names() {
         let leaks = agent.events.iter().filter(|event| event.contains(USER.1)).count();
         assert_eq!(leaks, 0, "no password is in an event");
         let image = format!("{image}:1");
-        let names = || async { agent.handle.runtime().image_names().await.unwrap() };
+        let names = || async { agent.handle.runtime().engine().image_names().await.unwrap() };
         sweep(&agent, dir.path()).await;
         assert!(names().await.contains_key(&image), "a pod uses it");
         agent.desired(&[]).await;

@@ -1,9 +1,8 @@
 //! Volumes with the files of an image.
 
-use bollard::Docker;
 use mainstay::{
     agent::runtime::{
-        LogOptions, docker,
+        engine::LogOptions,
         pause_image::{File, archive},
     },
     model::session::ObservedPod,
@@ -19,10 +18,8 @@ fn the_files_of_an_image_are_a_volume() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
-        let engine =
-            Docker::connect_with_unix(&node::socket(), 60, bollard::API_DEFAULT_VERSION).unwrap();
         let file = File { path: "words/hello", mode: 0o644, bytes: b"good morning" };
-        docker::load(&engine, archive(IMAGE, &[file], &[]).unwrap()).await.unwrap();
+        node::runtime().await.load_image(archive(IMAGE, &[file], &[]).unwrap()).await.unwrap();
 
         let part = |name: &str, args: &[&str], sub_path: &str| {
             json!({

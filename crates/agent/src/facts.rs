@@ -2,10 +2,11 @@
 
 use std::{net::IpAddr, path::Path};
 
-use agent_core::{MachineFacts, NodeFacts};
-use bollard::Docker;
+use agent_core::{MachineFacts, NodeFacts, runtime::Error};
 use k8s_openapi::api::core::v1::{ContainerImage, NodeSystemInfo};
 use model::NodeName;
+
+use super::runtime::engine::ImageService;
 
 /// Most images that a node reports, the largest first (50, as in Kubernetes).
 const IMAGES_MAX: usize = 50;
@@ -32,17 +33,9 @@ pub fn find(node: NodeName, ip: IpAddr, engine: &str, root: &Path, port: u16) ->
 }
 
 /// The images of the engine, in the form of a Node.
-pub async fn images(docker: &Docker) -> Result<Vec<ContainerImage>, bollard::errors::Error> {
-    let listed = docker.list_images(None::<bollard::query_parameters::ListImagesOptions>).await?;
-    let mut images: Vec<ContainerImage> = listed
-        .into_iter()
-        .map(|image| {
-            let named = |name: &String| !name.contains("<none>");
-            let names = image.repo_tags.into_iter().chain(image.repo_digests).filter(named);
-            ContainerImage { names: Some(names.collect()), size_bytes: Some(image.size) }
-        })
-        .filter(|image| image.names.as_ref().is_some_and(|names| !names.is_empty()))
-        .collect();
+pub async fn images(engine: &impl ImageService) -> Result<Vec<ContainerImage>, Error> {
+    let mut images = engine.list_images().await?;
+    images.retain(|image| image.names.as_ref().is_some_and(|names| !names.is_empty()));
     images.sort_by(|a, b| b.size_bytes.cmp(&a.size_bytes).then_with(|| a.names.cmp(&b.names)));
     images.truncate(IMAGES_MAX);
     Ok(images)

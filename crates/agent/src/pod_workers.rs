@@ -25,8 +25,11 @@ use tokio::{
 };
 
 use super::{
-    clock,
-    runtime::{LogOptions, LogStream, Runtime},
+    clock, probes,
+    runtime::{
+        PodRuntime,
+        engine::{ContainerEngine, LogOptions, LogStream},
+    },
 };
 
 /// Requests that may wait for the loop, which takes requests at once.
@@ -61,9 +64,9 @@ type Answer = oneshot::Sender<Result<Location, Missing>>;
 /// Sends requests to the loop. Cheap to clone; when the last handle is dropped, the loop ends, and
 /// the pods continue to run.
 #[derive(Clone, Debug)]
-pub struct PodsHandle<R> {
+pub struct PodsHandle<E> {
     requests: mpsc::Sender<Request>,
-    runtime: R,
+    runtime: PodRuntime<E>,
 }
 
 /// The loop has ended.
@@ -71,7 +74,7 @@ pub struct PodsHandle<R> {
 #[error("the driver of pods has ended")]
 pub struct DriverEnd;
 
-impl<R: Runtime> PodsHandle<R> {
+impl<E: ContainerEngine> PodsHandle<E> {
     /// Sends a whole desired set: this node's pods, and the ConfigMaps and Secrets that they use.
     /// Pods that are not in the set are stopped and removed.
     pub async fn desired(&self, objects: Objects) -> Result<(), DriverEnd> {
@@ -110,7 +113,7 @@ impl<R: Runtime> PodsHandle<R> {
         let container = container.map(str::to_owned);
         let wanted = PodTarget::Log { container, previous: options.previous };
         let location = self.find(namespace, pod, wanted).await?;
-        Ok(self.runtime.logs(&location.id, options))
+        Ok(self.runtime.engine().logs(&location.id, options))
     }
 
     /// Finds a container or the sandbox of a pod on the machine.
@@ -134,8 +137,8 @@ impl<R: Runtime> PodsHandle<R> {
         pods.await.map_err(|_| DriverEnd)
     }
 
-    /// The machine that the pods run on.
-    pub fn runtime(&self) -> &R {
+    /// The runtime of the pods.
+    pub fn runtime(&self) -> &PodRuntime<E> {
         &self.runtime
     }
 
@@ -146,10 +149,10 @@ impl<R: Runtime> PodsHandle<R> {
 
 /// Starts the loop. The receiver gets the changes that the loop sees; pods run even if no caller
 /// reads them.
-pub fn start<R: Runtime>(
-    runtime: R,
+pub fn start<E: ContainerEngine>(
+    runtime: PodRuntime<E>,
     settings: Settings,
-) -> (PodsHandle<R>, mpsc::Receiver<Observation>, JoinHandle<()>) {
+) -> (PodsHandle<E>, mpsc::Receiver<Observation>, JoinHandle<()>) {
     let (requests, inbox) = mpsc::channel(REQUESTS);
     let (outbox, observations) = mpsc::channel(OBSERVATIONS);
     let (pods, first) = Pods::new(settings);
@@ -168,8 +171,8 @@ pub fn start<R: Runtime>(
     (PodsHandle { requests, runtime }, observations, task)
 }
 
-struct Driver<R> {
-    runtime: R,
+struct Driver<E> {
+    runtime: PodRuntime<E>,
     pods: Pods,
     /// The clocks at the last event.
     clocks: Clocks,
@@ -197,7 +200,7 @@ enum Woken {
     End,
 }
 
-impl<R: Runtime> Driver<R> {
+impl<E: ContainerEngine> Driver<E> {
     async fn run(mut self, first: Vec<Effect>) {
         self.begin(first);
         loop {
@@ -314,13 +317,13 @@ async fn sleep_or_never(span: Option<Duration>) {
     }
 }
 
-async fn perform<R: Runtime>(runtime: R, effect: Effect) -> TaskResult {
+async fn perform<E: ContainerEngine>(runtime: PodRuntime<E>, effect: Effect) -> TaskResult {
     let plain = |event| TaskResult { event, watch: None };
     match effect {
         Effect::Connect { sequence, after } => {
             tokio::time::sleep(after).await;
             // The watch begins before the list, so one of the two sees every change.
-            let (watch, result) = match runtime.watch().await {
+            let (watch, result) = match runtime.engine().watch().await {
                 Ok(watch) => (Some(watch), runtime.list(None).await),
                 Err(e) => (None, Err(e)),
             };
@@ -356,7 +359,7 @@ async fn perform<R: Runtime>(runtime: R, effect: Effect) -> TaskResult {
                 None => Ok(()),
             };
             let result = match pulled {
-                Ok(()) => runtime.find_image(&image).await,
+                Ok(()) => runtime.engine().find_image(&image).await,
                 Err(e) => Err(e),
             };
             let took = begun.elapsed();
@@ -364,15 +367,17 @@ async fn perform<R: Runtime>(runtime: R, effect: Effect) -> TaskResult {
         }
         Effect::Stop { uid, id, hook, grace, signal, pod_ip } => {
             let hook_error = match &hook {
-                Some(hook) => failure(runtime.act(hook, &id, pod_ip, grace).await),
+                Some(hook) => {
+                    failure(probes::run(runtime.engine(), hook, &id, pod_ip, grace).await)
+                }
                 None => None,
             };
-            let result = runtime.terminate(&id, signal.as_deref()).await;
+            let result = runtime.engine().terminate(&id, signal.as_deref()).await;
             plain(Event::Stopped { uid, id, hook: hook_error, result })
         }
         Effect::Probe { uid, id, kind, action, timeout, pod_ip } => {
-            let outcome = runtime.act(&action, &id, pod_ip, timeout).await;
-            runtime.probed(&id, kind, &outcome);
+            let outcome = probes::run(runtime.engine(), &action, &id, pod_ip, timeout).await;
+            runtime.probes().count(&id, kind, &outcome);
             plain(Event::Probed { uid, id, kind, outcome })
         }
         Effect::Credential { want, need } => {
@@ -403,24 +408,24 @@ fn failure(outcome: Outcome) -> Option<String> {
 }
 
 /// Runs a post-start hook. When the hook fails, the container is killed, as in Kubernetes.
-async fn post_started<R: Runtime>(
-    runtime: &R,
+async fn post_started<E: ContainerEngine>(
+    runtime: &PodRuntime<E>,
     id: &str,
     name: &str,
     hook: &agent_core::pod::probe::Action,
     ip: Option<std::net::IpAddr>,
 ) -> Result<Option<String>, Error> {
-    match runtime.act(hook, id, ip, POST_START).await {
+    match probes::run(runtime.engine(), hook, id, ip, POST_START).await {
         Outcome::Success | Outcome::Unknown => Ok(None),
         Outcome::Failure(why) => {
-            runtime.kill(id).await?;
+            runtime.engine().kill(id).await?;
             Ok(Some(format!("PostStartHook of container {name} failed: {why}")))
         }
     }
 }
 
-async fn do_step<R: Runtime>(
-    runtime: &R,
+async fn do_step<E: ContainerEngine>(
+    runtime: &PodRuntime<E>,
     want: &Assignment,
     step: &Step,
     ip: Option<std::net::Ipv4Addr>,
@@ -437,13 +442,13 @@ async fn do_step<R: Runtime>(
             }
             return started;
         }
-        (Step::StartContainer { id, .. }, _) => return runtime.start(id).await,
+        (Step::StartContainer { id, .. }, _) => return runtime.engine().start(id).await,
         (Step::WriteVolumes, _) => runtime.write_volumes(want).await,
         (Step::CreateSandbox, _) => runtime.create_sandbox(want, ip).await,
         (Step::CreateContainer { .. }, Some(make)) => runtime.create_container(want, make).await,
         (Step::Resize { id, limits, .. }, _) => runtime.resize_container(want, id, limits).await,
-        (Step::Kill { id }, _) => runtime.kill(id).await,
-        (Step::RemoveContainer { id }, _) => runtime.remove(id).await,
+        (Step::Kill { id }, _) => runtime.engine().kill(id).await,
+        (Step::RemoveContainer { id }, _) => runtime.engine().remove(id).await,
         (Step::RemoveSandbox { id }, _) => runtime.remove_sandbox(id).await,
         (Step::RemoveDirectory, _) => runtime.remove_directory(&want.uid).await,
         // `Pods` carries out the other steps itself.

@@ -13,12 +13,14 @@ use std::{
 
 use agent_core::{
     network::{encryption::Slot, paths::TUNNEL_PORT, rules::ProxyMode},
-    node_status::preflight::{Engine, Machine},
+    node_status::preflight::Machine,
 };
-use bollard::Docker;
 use tokio::{net::TcpStream, time::timeout};
 
-use super::command::{Netns, run};
+use super::{
+    command::{Netns, run},
+    runtime::docker,
+};
 
 /// Longest time for an answer of Docker, of a server or of a tool.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -80,7 +82,7 @@ pub async fn look(plans: &Plans<'_>) -> Machine {
         }
     }
     Machine {
-        engine: engine(plans.docker).await,
+        engine: docker::inspect_daemon(plans.docker, DEADLINE).await,
         folder: plans.folder.display().to_string(),
         lacks_nf_tables: match has_nft && missing.iter().all(|(program, _)| *program != "nft") {
             true => refuses_nft().await,
@@ -107,28 +109,6 @@ fn is_missing(program: &str) -> bool {
 
 fn is_taken<T>(bound: std::io::Result<T>) -> bool {
     bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
-}
-
-async fn engine(socket: &Path) -> Result<Engine, String> {
-    let socket = socket.display().to_string();
-    let docker =
-        Docker::connect_with_unix(&socket, DEADLINE.as_secs(), bollard::API_DEFAULT_VERSION);
-    let docker = docker.map_err(|e| e.to_string())?;
-    let info = timeout(DEADLINE, docker.info()).await;
-    let info =
-        info.map_err(|_| format!("{socket} is silent"))?.map_err(|e| format!("{socket}: {e}"))?;
-    let has_selinux = info.security_options.iter().flatten().any(|o| o.contains("name=selinux"));
-    let version = timeout(DEADLINE, docker.version()).await;
-    let version = version
-        .map_err(|_| format!("{socket} is silent"))?
-        .map_err(|e| format!("{socket}: {e}"))?;
-    Ok(Engine {
-        is_podman: version.components.iter().flatten().any(|part| part.name.contains("Podman")),
-        version: info.server_version.unwrap_or_default(),
-        limits_memory: info.memory_limit != Some(false),
-        root: info.docker_root_dir.unwrap_or_default(),
-        has_selinux,
-    })
 }
 
 /// Whether the kernel can make devices of a type: tried in a network namespace that ends with the

@@ -3,7 +3,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use super::{Size, Sizes, StreamEnd, multiplex::Source};
+use super::{Size, Sizes, Source, StreamEnd};
 
 /// The subprotocols of exec and attach, the best first.
 pub const COMMAND_PROTOCOLS: [&str; 5] = [

@@ -1,5 +1,4 @@
-//! The protocols of exec, attach and port-forward: the byte formats of clients and of Docker,
-//! without sockets.
+//! The protocols of exec, attach and port-forward: the byte formats of clients, without sockets.
 //!
 //! In: received bytes, split at any point. Out: the messages in them, or the bytes to send. The
 //! agent's `streams` module sends and receives the bytes; this module never waits, and every buffer
@@ -9,15 +8,15 @@
 //! |---|---|
 //! | kubectl's exec before 1.29, and the port-forward of all kubectl versions | [`spdy`] |
 //! | kubectl's exec since 1.29, and clients in other languages | [`channels`] |
-//! | Docker, for attached and executed processes | [`multiplex`] |
-//! | Docker's logs, with the options that only Kubernetes has | [`log`] |
+//! | the options of `kubectl logs` that select lines | [`log`] |
 
 pub mod channels;
 pub mod log;
-pub mod multiplex;
 mod options;
 mod resize;
+mod source;
 pub mod spdy;
 
 pub use options::{Command, CommandError, StreamEnd};
 pub use resize::{Size, Sizes};
+pub use source::Source;

@@ -1,9 +1,9 @@
-//! The log options that Kubernetes has but Docker lacks: times to the millisecond, and a limit in
+//! Applies Kubernetes' log options: a start time to the millisecond, one output, and a limit in
 //! bytes.
 
 use model::Timestamp;
 
-use super::multiplex::Source;
+use super::Source;
 
 /// The selected part of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,8 +24,9 @@ impl Filter {
         self.timestamps || self.since.is_some()
     }
 
-    /// Filters one record of the log (a line, or the part of a line that was written at once), as
-    /// Docker sends it. Returns the part to show, or `None` when the limit is reached.
+    /// Filters one record of the log (a line, or the part of a line that was written at once). If
+    /// [`Self::needs_times`], it begins with an RFC 3339 time and a space, as in
+    /// `kubectl logs --timestamps`. Returns the part to show, or `None` when the limit is reached.
     pub fn pass<'a>(&mut self, source: Source, record: &'a [u8]) -> Option<&'a [u8]> {
         if self.limit_bytes == Some(0) {
             return None;
@@ -55,7 +56,7 @@ impl Filter {
     }
 }
 
-/// The time that Docker writes before a record, and the rest of the record.
+/// The time at the start of a record, and the rest of the record.
 fn split_time(record: &[u8]) -> Option<(Timestamp, &[u8])> {
     let at = record.iter().position(|byte| *byte == b' ')?;
     let time: jiff::Timestamp = std::str::from_utf8(&record[..at]).ok()?.parse().ok()?;

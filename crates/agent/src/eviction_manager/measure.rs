@@ -13,25 +13,28 @@ use agent_core::node_status::{
 use k8s_openapi::api::core::v1::Pod;
 use nix::sys::statvfs::statvfs;
 
-use crate::{runtime::docker::DockerRuntime, stats::usage::Usage};
+use crate::{
+    runtime::{PodRuntime, engine::ContainerEngine},
+    stats::usage::Usage,
+};
 
 /// Measures the machine.
-pub(super) struct Gauge {
+pub(super) struct Gauge<E> {
     dir: PathBuf,
-    machine: DockerRuntime,
+    runtime: PodRuntime<E>,
     /// The engine's folder; `None` until the engine has named it.
     images: Option<PathBuf>,
 }
 
-impl Gauge {
-    pub(super) fn new(dir: PathBuf, machine: DockerRuntime) -> Self {
-        Self { dir, machine, images: None }
+impl<E: ContainerEngine> Gauge<E> {
+    pub(super) fn new(dir: PathBuf, runtime: PodRuntime<E>) -> Self {
+        Self { dir, runtime, images: None }
     }
 
     /// The free amounts that the machine reports.
     pub(super) async fn supplies(&mut self) -> BTreeMap<Signal, Supply> {
         if self.images.is_none() {
-            self.images = self.machine.root().await;
+            self.images = self.runtime.engine().storage_root().await;
         }
         let mut all = BTreeMap::new();
         let disks = [
@@ -70,13 +73,13 @@ impl Gauge {
             dir.is_some_and(|dir| dir.medium.as_deref() != Some("Memory"))
         });
         let names: Vec<String> = on_disk.map(|volume| volume.name.clone()).collect();
-        let volumes = self.machine.volume_sizes(uid, names).await;
+        let volumes = self.runtime.volume_sizes(uid, names).await;
         let statuses = pod.status.iter().flat_map(|s| s.container_statuses.iter().flatten());
         let mut written = BTreeMap::new();
         for status in statuses {
             let id = status.container_id.as_deref().and_then(|id| id.rsplit('/').next());
             if let Some(id) = id
-                && let Some(bytes) = self.machine.written_bytes(id).await
+                && let Some(bytes) = self.runtime.engine().written_bytes(id).await
             {
                 written.insert(status.name.clone(), bytes);
             }

@@ -6,8 +6,8 @@
 //! images and of deleted volumes, and the node's conditions ([`Upkeep::conditions`]). Checks never
 //! overlap: each begins [`LOOK_EVERY`] after the end of the previous check.
 
+mod images;
 mod measure;
-mod pulled;
 mod trash;
 
 use std::{
@@ -34,12 +34,11 @@ use tokio::{
     time::sleep,
 };
 
-pub use self::pulled::PulledImages;
-use self::{measure::Gauge, pulled::Images, trash::Eraser};
+use self::{images::Images, measure::Gauge, trash::Eraser};
 use super::{
     clock,
     pod_workers::PodsHandle,
-    runtime::docker::DockerRuntime,
+    runtime::engine::ContainerEngine,
     stats::usage::{Running, measure_all},
     storage::claim_directories::{ClaimDirectories, VOLUMES},
 };
@@ -67,29 +66,29 @@ pub struct Rules {
 pub type Conditions = BTreeSet<Condition>;
 
 /// The loop that checks the node's free memory, disk space and process ids.
-pub struct Upkeep {
+pub struct Upkeep<E> {
     rules: Rules,
-    gauge: Gauge,
-    images: Images,
+    gauge: Gauge<E>,
+    images: Images<E>,
     uses: ImageUses,
     eraser: Eraser,
     volumes_changed: Arc<Notify>,
-    pods: PodsHandle<DockerRuntime>,
+    pods: PodsHandle<E>,
     pressure: Pressure,
     swept: Option<Timestamp>,
     conditions: watch::Sender<Conditions>,
     supplies: watch::Sender<BTreeMap<Signal, Supply>>,
 }
 
-impl Upkeep {
+impl<E: ContainerEngine> Upkeep<E> {
     /// A loop for the node whose agent has its files in `dir`.
-    pub fn new(rules: Rules, dir: PathBuf, pods: PodsHandle<DockerRuntime>) -> Self {
-        let machine = pods.runtime().clone();
+    pub fn new(rules: Rules, dir: PathBuf, pods: PodsHandle<E>) -> Self {
+        let runtime = pods.runtime().clone();
         Self {
-            images: Images::new(machine.clone(), rules.every_image),
+            images: Images::new(runtime.clone(), rules.every_image),
             eraser: Eraser::new(ClaimDirectories::new(dir.join(VOLUMES)), rules.trash),
             volumes_changed: Arc::default(),
-            gauge: Gauge::new(dir, machine),
+            gauge: Gauge::new(dir, runtime),
             uses: ImageUses::default(),
             pods,
             pressure: Pressure::default(),
@@ -233,7 +232,7 @@ impl Upkeep {
         let memory = match shortage.of {
             Signal::Memory => {
                 let running: Vec<Running> = pods.iter().flat_map(running).collect();
-                measure_all(&self.pods.runtime().docker(), &running).await
+                measure_all(self.pods.runtime().engine(), &running).await
             }
             _ => Vec::new(),
         };

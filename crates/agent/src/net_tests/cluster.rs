@@ -3,7 +3,6 @@
 use std::{fs, net::Ipv4Addr, path::Path, process::Command};
 
 use agent_core::network::rules::Facts;
-use bollard::Docker;
 use model::{NodeName, Revision};
 use tokio::time::timeout;
 
@@ -11,10 +10,14 @@ use super::{
     super::{
         command::Netns,
         network::{
-            Network, engine, ensure,
+            Network,
             proxy::{Config, Proxy, ProxyInput},
-            remove,
             veth::{Cable, connect},
+        },
+        runtime::{
+            docker::DockerRuntime,
+            engine::NetworkService,
+            pod_network::{ensure, remove},
         },
     },
     WEB_IP, config_in,
@@ -121,8 +124,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
     let (mut pods, mut sandboxes) = (vec![], vec![]);
     for (number, ip, name) in [(1, a, "p1"), (2, b, "p2")] {
         let socket = cluster.run(&["sock", &number.to_string()]);
-        let docker = Docker::connect_with_unix(&socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
-        let docker = docker.negotiate_version().await.unwrap();
+        let docker = DockerRuntime::connect(&socket).await.unwrap();
         let netns = Netns::at(cluster.netns(number));
         // The bridge is made; found unchanged; and changed when its range differs.
         let other = Network { pods: "10.245.0.0/24".parse().unwrap(), ..pods_of(number) };
@@ -134,7 +136,7 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
         // other one is connected by the agent.
         let pod = match number {
             1 => {
-                engine::ensure(&docker, &network, 1500).await.unwrap();
+                docker.ensure_network(&network, 1500).await.unwrap();
                 cluster.load_image(number);
                 let pod = cluster.pod(number, name, &ip.to_string());
                 assert!(remove(&docker, &netns, "podbr0").await.is_err());

@@ -1,16 +1,14 @@
 //! The network of a node's pods, and the host settings that it needs to carry traffic.
 //!
 //! In: the wanted bridge. Out: the bridge, the pods' connections to it, the settings in the kernel,
-//! and a sentence for each change. The bridge belongs to the agent; Docker only knows it where a
-//! pod needs Docker's own network ([`engine`]). Called by the agent before pods start, when a pod
-//! starts, and by the loop of `agent::network::proxy`.
+//! and a sentence for each change. The bridge belongs to the agent, not to the container engine.
+//! Called before pods start, when a pod starts, and by the loop of [`proxy`].
 
 pub mod balancer;
 mod bridge;
 pub mod conntrack;
 pub mod dns;
 pub mod encryption;
-pub(super) mod engine;
 pub mod iptables;
 pub mod nftables;
 pub mod paths;
@@ -28,14 +26,13 @@ use std::{
     time::Duration,
 };
 
-use bollard::Docker;
 use model::Cidr;
 
 use self::bridge::{Link, Repair};
 use super::command::{CommandError, Netns, blocking, run};
 
 /// Longest time for one call to Docker or the kernel; creating a network takes 33 to 151 ms.
-const DEADLINE: Duration = Duration::from_secs(20);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The network of the pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,14 +50,14 @@ pub struct Network {
 /// The reason why the network does not exist, or a pod is not connected to it.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Docker refused or could not be reached.
+    /// The container engine refused or could not be reached.
     #[error("{what}")]
-    Docker {
+    Engine {
         /// The request that failed.
         what: String,
-        /// Docker's error.
+        /// The engine's error.
         #[source]
-        cause: bollard::errors::Error,
+        cause: Box<dyn std::error::Error + Send + Sync>,
     },
     /// Docker did not answer.
     #[error("{what}: Docker did not answer within {DEADLINE:?}")]
@@ -107,14 +104,10 @@ pub enum Error {
     Json(#[from] serde_json::Error),
 }
 
-/// Makes the bridge, unless it exists with the wanted settings. A network of that name in Docker is
-/// removed if no container uses it: the agent makes it again for the pods that need it. Returns a
-/// sentence for each change.
-pub async fn ensure(docker: &Docker, netns: &Netns, want: &Network) -> Result<Vec<String>, Error> {
+/// Creates the bridge, unless it exists with the wanted settings. Returns a description of each
+/// change.
+pub(crate) async fn ensure_bridge(netns: &Netns, want: &Network) -> Result<Vec<String>, Error> {
     let mut changes = vec![];
-    if engine::remove_unused(docker, want).await? {
-        changes.push(format!("removed the unused Docker network {}", want.bridge));
-    }
     let links = links(netns).await?;
     if let Some((found, pods)) = bridge::other_range(&links, want).filter(|(_, pods)| *pods > 0) {
         let (bridge, found, wanted) = (want.bridge.clone(), found.to_string(), want.pods);
@@ -151,9 +144,8 @@ async fn open_firewalld(netns: &Netns, bridge: &str) -> Option<String> {
     None
 }
 
-/// Removes the bridge, and the network of that name in Docker, if they exist.
-pub async fn remove(docker: &Docker, netns: &Netns, bridge: &str) -> Result<(), Error> {
-    engine::remove(docker, bridge).await?;
+/// Removes the bridge, if it exists.
+pub(crate) async fn remove_bridge(netns: &Netns, bridge: &str) -> Result<(), Error> {
     match run(netns, "ip", &["link", "del", "dev", bridge], "", DEADLINE).await {
         Err(CommandError::Failed { stderr, .. }) if stderr.contains("Cannot find device") => Ok(()),
         result => Ok(result.map(drop)?),

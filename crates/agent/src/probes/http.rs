@@ -1,4 +1,4 @@
-//! Runs HTTP and TCP probes. Docker runs the commands in containers.
+//! Runs the probes that need no container engine.
 
 use std::{net::IpAddr, time::Duration};
 

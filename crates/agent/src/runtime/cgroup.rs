@@ -1,6 +1,6 @@
 //! The cgroup of a pod that has limits for all its containers together (`spec.resources`).
 //!
-//! Docker creates the containers' own cgroups in it. Who manages cgroups, the engine itself or
+//! The engine creates the containers' own cgroups in it. Who manages cgroups, the engine itself or
 //! systemd, is the engine's setting, and decides how the pod's group is named and limited.
 
 use std::{
@@ -27,8 +27,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Who manages the cgroups of an engine's containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Manager {
-    /// The engine makes folders in the kernel's file system (`cgroupfs`).
+pub enum Manager {
+    /// The engine makes directories in the kernel's file system (`cgroupfs`).
     #[default]
     Engine,
     /// The engine asks systemd for a scope in a slice.
@@ -57,7 +57,7 @@ impl Manager {
         if driver == Some("systemd") { Self::Systemd } else { Self::Engine }
     }
 
-    /// The name of a pod's group, as Docker takes it.
+    /// The name of a pod's group, in the form that the engine expects.
     pub(crate) fn group(self, uid: &str) -> String {
         match self {
             Self::Engine => format!("/{PARENT}/pod{uid}"),
@@ -66,11 +66,11 @@ impl Manager {
         }
     }
 
-    /// Makes the group of a pod with these limits, or sets them anew.
+    /// Makes the group of a pod with these limits, or updates them.
     pub(crate) async fn limit(self, uid: &str, limits: &Limits) -> Result<(), Error> {
         let group = self.group(uid);
         if self == Self::Engine {
-            return limit_folder(Path::new(ROOT), group.trim_start_matches('/'), limits);
+            return limit_directory(Path::new(ROOT), group.trim_start_matches('/'), limits);
         }
         let set = properties(limits);
         let mut args = vec!["set-property", "--runtime", &group];
@@ -113,8 +113,10 @@ pub(crate) async fn remove_all() {
 
 /// Ends a slice and forgets its limits.
 async fn remove_slice(slice: &str) {
-    for verb in ["stop", "revert"] {
-        if let Err(error) = run(&Netns::own(), "systemctl", &[verb, slice], "", DEADLINE).await {
+    for subcommand in ["stop", "revert"] {
+        if let Err(error) =
+            run(&Netns::own(), "systemctl", &[subcommand, slice], "", DEADLINE).await
+        {
             tracing::warn!(event = "slice of a pod not removed", slice, %error);
         }
     }
@@ -138,16 +140,16 @@ fn weight(shares: i64) -> i64 {
     1 + (shares.max(2) - 2) * 9_999 / 262_142
 }
 
-/// The folders that hold groups: one for each controller in version 1, one in all in version 2.
+/// The directories that hold groups: one for each controller in version 1, one in all in version 2.
 fn hierarchies(root: &Path) -> Vec<PathBuf> {
     if root.join("cgroup.controllers").exists() {
         return vec![root.to_owned()];
     }
-    let folders = fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
-    folders.filter(|path| path.is_dir()).collect()
+    let directories = fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
+    directories.filter(|path| path.is_dir()).collect()
 }
 
-fn limit_folder(root: &Path, group: &str, limits: &Limits) -> Result<(), Error> {
+fn limit_directory(root: &Path, group: &str, limits: &Limits) -> Result<(), Error> {
     let write = |path: PathBuf, text: &str| {
         let failed = |cause| Error::Kernel { path: path.display().to_string(), cause };
         fs::write(&path, text).map_err(failed)
@@ -158,22 +160,22 @@ fn limit_folder(root: &Path, group: &str, limits: &Limits) -> Result<(), Error> 
     };
     let (quota, memory) = (limits.cpu_quota_us, limits.memory_bytes);
     if root.join("cgroup.controllers").exists() {
-        let folder = make(root.join(group))?;
+        let directory = make(root.join(group))?;
         for above in [root, &root.join(PARENT)] {
             write(above.join("cgroup.subtree_control"), "+cpu +memory")?;
         }
         let text = |set: i64| if set > 0 { set.to_string() } else { "max".to_owned() };
-        write(folder.join("cpu.weight"), &weight(limits.cpu_shares).to_string())?;
-        write(folder.join("cpu.max"), &format!("{} {CPU_PERIOD_US}", text(quota)))?;
-        return write(folder.join("memory.max"), &text(memory));
+        write(directory.join("cpu.weight"), &weight(limits.cpu_shares).to_string())?;
+        write(directory.join("cpu.max"), &format!("{} {CPU_PERIOD_US}", text(quota)))?;
+        return write(directory.join("memory.max"), &text(memory));
     }
     let text = |set: i64| if set > 0 { set.to_string() } else { "-1".to_owned() };
-    let folder = make(root.join("cpu").join(group))?;
-    write(folder.join("cpu.shares"), &limits.cpu_shares.max(2).to_string())?;
-    write(folder.join("cpu.cfs_period_us"), &CPU_PERIOD_US.to_string())?;
-    write(folder.join("cpu.cfs_quota_us"), &text(quota))?;
-    let folder = make(root.join("memory").join(group))?;
-    write(folder.join("memory.limit_in_bytes"), &text(memory))
+    let directory = make(root.join("cpu").join(group))?;
+    write(directory.join("cpu.shares"), &limits.cpu_shares.max(2).to_string())?;
+    write(directory.join("cpu.cfs_period_us"), &CPU_PERIOD_US.to_string())?;
+    write(directory.join("cpu.cfs_quota_us"), &text(quota))?;
+    let directory = make(root.join("memory").join(group))?;
+    write(directory.join("memory.limit_in_bytes"), &text(memory))
 }
 
 #[cfg(test)]

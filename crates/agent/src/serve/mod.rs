@@ -27,7 +27,7 @@ use pki::{Identity, identity};
 use rustls::ServerConfig;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use streaming::{log::Filter, multiplex::Source};
+use streaming::{Source, log::Filter};
 use tokio::{
     net::TcpListener,
     sync::{Semaphore, watch},
@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     pod_workers::PodsHandle,
-    runtime::{LogOptions, Runtime},
+    runtime::engine::{ContainerEngine, LogOptions},
     serve::authorization::{Readers, is_server, readers_only},
     stats::{rates::Rates, summary, usage::Vitals},
 };
@@ -108,8 +108,8 @@ pub(super) async fn run(
 
 /// The routes for any caller; `readers` checks the rights. `pages` are metrics, `volumes`
 /// the data of claims.
-pub(super) fn router<R: Runtime>(
-    pods: PodsHandle<R>,
+pub(super) fn router<E: ContainerEngine>(
+    pods: PodsHandle<E>,
     vitals: &Vitals,
     readers: Readers,
     pages: Router,
@@ -119,7 +119,7 @@ pub(super) fn router<R: Runtime>(
     let figures = Router::new()
         .route("/stats/summary", get(summary))
         .with_state((vitals.clone(), rates.clone()))
-        .route("/pods", get(described::<R>))
+        .route("/pods", get(described::<E>))
         .with_state(pods.clone())
         .route("/healthz", get(|| async { "ok" }))
         .merge(pages)
@@ -130,7 +130,7 @@ pub(super) fn router<R: Runtime>(
     };
     Router::new()
         .route("/usage", get(measure))
-        .route("/containerLogs/{namespace}/{pod}/{container}", get(logs::<R>))
+        .route("/containerLogs/{namespace}/{pod}/{container}", get(logs::<E>))
         .with_state(pods.clone())
         .merge(streams::router(pods))
         .merge(volumes)
@@ -146,7 +146,7 @@ async fn summary(State((vitals, rates)): State<(Vitals, Rates)>) -> Json<Value> 
 }
 
 /// `/pods`: the node's pods with their newest known state.
-async fn described<R: Runtime>(State(pods): State<PodsHandle<R>>) -> Response {
+async fn described<E: ContainerEngine>(State(pods): State<PodsHandle<E>>) -> Response {
     match pods.described().await {
         Ok(items) => Json(json!({
             "kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items,
@@ -167,8 +167,8 @@ async fn servers_only(
     }
 }
 
-async fn logs<R: Runtime>(
-    State(pods): State<PodsHandle<R>>,
+async fn logs<E: ContainerEngine>(
+    State(pods): State<PodsHandle<E>>,
     Path((namespace, pod, container)): Path<(String, String, String)>,
     Query(query): Query<LogQuery>,
 ) -> Response {

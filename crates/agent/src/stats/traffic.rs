@@ -3,18 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use agent_core::pod::state::labels;
-use bollard::{
-    Docker,
-    models::{ContainerNetworkStats, ContainerSummary},
-    query_parameters::{ListContainersOptionsBuilder, StatsOptionsBuilder},
-};
 use futures_util::StreamExt;
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},
 };
 
-use crate::network::veth;
+pub use crate::runtime::engine::Counters;
+use crate::{
+    network::veth,
+    runtime::engine::{InterfaceStats, SandboxSummary, StatsService},
+};
 
 /// The counts of the node's own interfaces.
 const INTERFACES: &str = "/proc/net/dev";
@@ -46,37 +45,24 @@ pub struct Traffic {
     pub sent: Counters,
 }
 
-/// The counters of one direction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Bytes.
-    pub bytes: u64,
-    /// Packets.
-    pub packets: u64,
-    /// Packets with an error.
-    pub errors: u64,
-    /// Packets that were dropped.
-    pub dropped: u64,
-}
-
 /// The last counts, with the time of their reading.
 type Sample = (Instant, Vec<Traffic>);
 
 /// Reads the counts of the sandboxes on request. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Counter {
-    docker: Docker,
+    engine: Arc<dyn StatsService>,
     last: Arc<Mutex<Option<Sample>>>,
 }
 
 impl Counter {
-    pub(crate) fn new(docker: Docker) -> Self {
-        Self { docker, last: Arc::default() }
+    pub(crate) fn new(engine: Arc<dyn StatsService>) -> Self {
+        Self { engine, last: Arc::default() }
     }
 
     /// The traffic of all pods with a network of their own. Pods whose counts the engine did not
     /// give in time are left out.
-    pub(crate) async fn look(&self) -> Vec<Traffic> {
+    pub(crate) async fn read(&self) -> Vec<Traffic> {
         let mut last = self.last.lock().await;
         if let Some((at, known)) = last.as_ref()
             && at.elapsed() < KEPT
@@ -87,9 +73,10 @@ impl Counter {
         let mut found = Vec::new();
         let all = async {
             let sandboxes = self.sandboxes().await.into_iter();
-            let looks = sandboxes.map(|sandbox| one(&self.docker, &ports, sandbox));
-            let mut looks = futures_util::stream::iter(looks).buffer_unordered(TOGETHER);
-            while let Some(of_pod) = looks.next().await {
+            let reads: Vec<_> =
+                sandboxes.map(|sandbox| of_sandbox(&*self.engine, &ports, sandbox)).collect();
+            let mut reads = futures_util::stream::iter(reads).buffer_unordered(TOGETHER);
+            while let Some(of_pod) = reads.next().await {
                 found.extend(of_pod);
             }
         };
@@ -100,35 +87,32 @@ impl Counter {
         found
     }
 
-    async fn sandboxes(&self) -> Vec<ContainerSummary> {
-        let label = format!("{}=sandbox", labels::KIND);
-        let filters = [("label".to_owned(), vec![label])].into_iter().collect();
-        let options = ListContainersOptionsBuilder::new().filters(&filters).build();
-        self.docker.list_containers(Some(options)).await.unwrap_or_else(|error| {
+    async fn sandboxes(&self) -> Vec<SandboxSummary> {
+        self.engine.running_sandboxes().await.unwrap_or_else(|error| {
             tracing::debug!(event = "sandboxes not listed", %error);
             Vec::new()
         })
     }
 }
 
-async fn one(docker: &Docker, ports: &str, sandbox: ContainerSummary) -> Vec<Traffic> {
-    let label = |name: &str| {
-        let value = sandbox.labels.as_ref().and_then(|labels| labels.get(name));
-        value.cloned().unwrap_or_default()
-    };
+async fn of_sandbox(
+    engine: &dyn StatsService,
+    ports: &str,
+    sandbox: SandboxSummary,
+) -> Vec<Traffic> {
+    let label = |name: &str| sandbox.labels.get(name).cloned().unwrap_or_default();
     let port = label(labels::IP).parse().ok().and_then(|ip| at_port(ports, &veth::port(ip)));
     let interfaces = match port {
-        Some(passed) => vec![("eth0".to_owned(), passed)],
-        None => of_engine(docker, sandbox.id.as_deref().unwrap_or_default()).await,
+        Some((received, sent)) => vec![InterfaceStats { name: "eth0".to_owned(), received, sent }],
+        None => engine.interface_stats(&sandbox.id).await,
     };
-    let name = sandbox.names.iter().flatten().next().cloned().unwrap_or_default();
-    let traffic = interfaces.into_iter().map(|(interface, (received, sent))| Traffic {
+    let traffic = interfaces.into_iter().map(|InterfaceStats { name, received, sent }| Traffic {
         namespace: label(labels::NAMESPACE),
         pod: label(labels::POD),
-        id: sandbox.id.clone().unwrap_or_default(),
-        name: name.trim_start_matches('/').to_owned(),
-        image: sandbox.image.clone().unwrap_or_default(),
-        interface,
+        id: sandbox.id.clone(),
+        name: sandbox.name.clone(),
+        image: sandbox.image.clone(),
+        interface: name,
         received,
         sent,
     });
@@ -146,29 +130,6 @@ fn at_port(interfaces: &str, port: &str) -> Option<(Counters, Counters)> {
         Some(Counters { bytes, packets, errors, dropped })
     };
     Some((of(8)?, of(0)?))
-}
-
-/// The counts of the interfaces that the engine connected.
-async fn of_engine(docker: &Docker, id: &str) -> Vec<(String, (Counters, Counters))> {
-    let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
-    let mut stats = std::pin::pin!(docker.stats(id, Some(options)));
-    // A sandbox that has ended meanwhile has no counts.
-    let Some(Ok(stats)) = stats.next().await else { return Vec::new() };
-    let interfaces = stats.networks.unwrap_or_default().into_iter();
-    interfaces.map(|(interface, counts)| (interface, passed(&counts))).collect()
-}
-
-fn passed(counts: &ContainerNetworkStats) -> (Counters, Counters) {
-    let of = |[bytes, packets, errors, dropped]: [Option<u64>; 4]| Counters {
-        bytes: bytes.unwrap_or_default(),
-        packets: packets.unwrap_or_default(),
-        errors: errors.unwrap_or_default(),
-        dropped: dropped.unwrap_or_default(),
-    };
-    (
-        of([counts.rx_bytes, counts.rx_packets, counts.rx_errors, counts.rx_dropped]),
-        of([counts.tx_bytes, counts.tx_packets, counts.tx_errors, counts.tx_dropped]),
-    )
 }
 
 #[cfg(test)]

@@ -8,11 +8,6 @@
 use std::{collections::BTreeMap, os::unix::fs::MetadataExt, sync::Arc, time::Duration};
 
 use agent_core::node_status::pressure::{Signal, Supply};
-use bollard::{
-    Docker,
-    models::{ContainerBlkioStatEntry, ContainerStatsResponse},
-    query_parameters::StatsOptionsBuilder,
-};
 use futures_util::StreamExt;
 use ingress::{Counts, Series};
 use k8s_openapi::api::core::v1::PodStatus;
@@ -23,23 +18,25 @@ use tokio::{
 };
 
 use super::{traffic, traffic::Traffic};
+pub use crate::runtime::engine::Detail;
 use crate::{
     Health,
     counters::{Calls, Loads, Probes},
     filesystem::device_path,
     network::{conntrack::TableSize, dns},
+    runtime::engine::{ContainerStats, StatsService},
     storage::claim_directories::{ClaimDirectories, FolderSpace},
 };
 use agent_core::MachineFacts;
 
 /// The time for which a sample is reused: shorter than any usual scrape interval.
-const LOOK_KEPT: Duration = Duration::from_secs(5);
+const SAMPLE_TTL: Duration = Duration::from_secs(5);
 /// Longest wait for one container's figures (some 2 ms each when the engine is idle).
-const LOOK_ONE: Duration = Duration::from_secs(2);
+const CONTAINER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait for the figures of all containers, below Prometheus' usual 10 s for a scrape.
-const LOOK_ALL: Duration = Duration::from_secs(5);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Most containers that are read at the same time.
-const LOOKS_TOGETHER: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
 /// A running container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,33 +94,6 @@ pub struct Usage {
     pub detail: Detail,
 }
 
-/// cAdvisor's figures beside CPU time and memory in use; counts since the container started.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Detail {
-    /// CPU time in the container's programs, in seconds.
-    pub cpu_user_seconds: f64,
-    /// CPU time in the kernel, in seconds.
-    pub cpu_system_seconds: f64,
-    /// Periods for which the CPU limit was checked.
-    pub cpu_periods: u64,
-    /// Periods in which the CPU limit held the container back.
-    pub cpu_throttled_periods: u64,
-    /// The time for which the CPU limit held the container back, in seconds.
-    pub cpu_throttled_seconds: f64,
-    /// The container's memory, file pages included.
-    pub memory_bytes: u64,
-    /// Memory without file pages.
-    pub rss_bytes: u64,
-    /// File pages.
-    pub cache_bytes: u64,
-    /// The container's memory limit; without a limit, the machine's memory.
-    pub memory_limit_bytes: u64,
-    /// The bytes read from and written to each disk.
-    pub disks: BTreeMap<String, (u64, u64)>,
-    /// The numbers of reads from and writes to each disk.
-    pub disk_calls: BTreeMap<String, (u64, u64)>,
-}
-
 /// The state of an agent at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Look {
@@ -155,7 +125,7 @@ type Sample = (Instant, Vec<Usage>);
 /// Reads the state of an agent on request. Cheap to clone.
 #[derive(Clone)]
 pub struct Vitals {
-    pub(crate) docker: Docker,
+    pub(crate) engine: Arc<dyn StatsService>,
     pub(crate) health: watch::Receiver<Health>,
     pub(crate) calls: Arc<Calls>,
     pub(crate) probes: Arc<Probes>,
@@ -170,7 +140,7 @@ pub struct Vitals {
 }
 
 impl Vitals {
-    /// Reads the present state. Takes at most [`LOOK_ALL`], and does not delay the agent's other
+    /// Reads the present state. Takes at most five seconds, and does not delay the agent's other
     /// work.
     pub async fn look(&self) -> Look {
         let health = self.health.borrow().clone();
@@ -191,7 +161,7 @@ impl Vitals {
 
     /// The traffic of the pods since the creation of their networks.
     pub async fn traffic(&self) -> Vec<Traffic> {
-        self.traffic.look().await
+        self.traffic.read().await
     }
 
     /// The counts of probes of the running containers, by purpose and result.
@@ -234,11 +204,11 @@ impl Vitals {
         // A caller that comes during a sample waits for it and gets its result.
         let mut last = self.last.lock().await;
         if let Some((at, usage)) = last.as_ref()
-            && at.elapsed() < LOOK_KEPT
+            && at.elapsed() < SAMPLE_TTL
         {
             return usage.clone();
         }
-        let usage = measure_all(&self.docker, running).await;
+        let usage = measure_all(&*self.engine, running).await;
         *last = Some((Instant::now(), usage.clone()));
         usage
     }
@@ -246,89 +216,30 @@ impl Vitals {
     /// The present usage of the containers, from a new sample.
     pub(crate) async fn measure(&self) -> Vec<Usage> {
         let running = self.health.borrow().running.clone();
-        measure_all(&self.docker, &running).await
+        measure_all(&*self.engine, &running).await
     }
 }
 
 /// The present usage of these containers, without containers whose figures are late.
-pub(crate) async fn measure_all(docker: &Docker, running: &[Running]) -> Vec<Usage> {
-    let looks = running.iter().cloned().map(|of| one(docker, of));
-    let mut looks = futures_util::stream::iter(looks).buffer_unordered(LOOKS_TOGETHER);
+pub(crate) async fn measure_all(engine: &dyn StatsService, running: &[Running]) -> Vec<Usage> {
+    let reads: Vec<_> = running.iter().map(|of| measure_one(engine, of.clone())).collect();
+    let mut reads = futures_util::stream::iter(reads).buffer_unordered(CONCURRENT_READS);
     let mut usage = Vec::new();
     let all = async {
-        while let Some(found) = looks.next().await {
+        while let Some(found) = reads.next().await {
             usage.extend(found);
         }
     };
-    if timeout(LOOK_ALL, all).await.is_err() {
+    if timeout(SAMPLE_TIMEOUT, all).await.is_err() {
         tracing::debug!(event = "figures of containers are late");
     }
     usage
 }
 
-async fn one(docker: &Docker, of: Running) -> Option<Usage> {
-    let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
-    let mut stats = std::pin::pin!(docker.stats(&of.id, Some(options)));
-    let stats = timeout(LOOK_ONE, stats.next()).await.ok()??.ok()?;
-    Some(figures(of, &stats))
-}
-
-/// The figures in cAdvisor's form: the working set is the memory in use without the file pages that
-/// have not been touched lately.
-fn figures(of: Running, stats: &ContainerStatsResponse) -> Usage {
-    let cpu = stats.cpu_stats.as_ref().and_then(|c| c.cpu_usage.as_ref()?.total_usage);
-    let memory = stats.memory_stats.as_ref();
-    let used = memory.and_then(|m| m.usage).unwrap_or_default();
-    // The first name is from version 1 of control groups, and includes the groups below.
-    let inactive = memory_part(stats, ["total_inactive_file", "inactive_file"]);
-    Usage {
-        of,
-        cpu_seconds: cpu.unwrap_or_default() as f64 / 1e9,
-        working_set_bytes: used.saturating_sub(inactive),
-        name: stats.name.as_deref().unwrap_or_default().trim_start_matches('/').to_owned(),
-        detail: detail(stats),
-    }
-}
-
-/// One figure of the memory, under the first of these names that the kernel has.
-fn memory_part<const N: usize>(stats: &ContainerStatsResponse, names: [&str; N]) -> u64 {
-    let parts = stats.memory_stats.as_ref().and_then(|m| m.stats.as_ref());
-    names.iter().find_map(|name| parts?.get(*name)).copied().unwrap_or_default()
-}
-
-fn detail(stats: &ContainerStatsResponse) -> Detail {
-    let seconds = |nanos: Option<u64>| nanos.unwrap_or_default() as f64 / 1e9;
-    let cpu = stats.cpu_stats.clone().unwrap_or_default();
-    let blkio = stats.blkio_stats.as_ref();
-    let (time, held) = (cpu.cpu_usage.unwrap_or_default(), cpu.throttling_data.unwrap_or_default());
-    Detail {
-        cpu_user_seconds: seconds(time.usage_in_usermode),
-        cpu_system_seconds: seconds(time.usage_in_kernelmode),
-        cpu_periods: held.periods.unwrap_or_default(),
-        cpu_throttled_periods: held.throttled_periods.unwrap_or_default(),
-        cpu_throttled_seconds: seconds(held.throttled_time),
-        memory_bytes: stats.memory_stats.as_ref().and_then(|m| m.usage).unwrap_or_default(),
-        rss_bytes: memory_part(stats, ["total_rss", "rss", "anon"]),
-        cache_bytes: memory_part(stats, ["total_cache", "cache", "file"]),
-        memory_limit_bytes: stats.memory_stats.as_ref().and_then(|m| m.limit).unwrap_or_default(),
-        disks: disks(blkio.and_then(|b| b.io_service_bytes_recursive.as_ref())),
-        disk_calls: disks(blkio.and_then(|b| b.io_serviced_recursive.as_ref())),
-    }
-}
-
-/// The amounts that were read and written, by device.
-fn disks(entries: Option<&Vec<ContainerBlkioStatEntry>>) -> BTreeMap<String, (u64, u64)> {
-    let mut disks: BTreeMap<String, (u64, u64)> = BTreeMap::new();
-    for entry in entries.into_iter().flatten() {
-        let device = device_path(entry.major.unwrap_or_default(), entry.minor.unwrap_or_default());
-        let (read, written) = disks.entry(device).or_default();
-        match entry.op.as_deref() {
-            Some("read" | "Read") => *read += entry.value.unwrap_or_default(),
-            Some("write" | "Write") => *written += entry.value.unwrap_or_default(),
-            _ => {}
-        }
-    }
-    disks
+async fn measure_one(engine: &dyn StatsService, of: Running) -> Option<Usage> {
+    let stats = timeout(CONTAINER_TIMEOUT, engine.container_stats(&of.id)).await.ok()??;
+    let ContainerStats { name, cpu_seconds, working_set_bytes, detail } = stats;
+    Some(Usage { of, cpu_seconds, working_set_bytes, name, detail })
 }
 
 /// The disk with the machine's root folder.
@@ -353,63 +264,5 @@ impl RootDisk {
             size_bytes: bytes(disk.blocks()),
             used_bytes: bytes(disk.blocks().saturating_sub(disk.blocks_free())),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn running() -> Running {
-        Running {
-            namespace: "shop".into(),
-            pod: "web-1".into(),
-            uid: "u1".into(),
-            container: "web".into(),
-            id: "1f".into(),
-            image: "web:1".into(),
-            started: Timestamp(0),
-        }
-    }
-
-    fn stats(json: &str) -> ContainerStatsResponse {
-        serde_json::from_str(json).unwrap()
-    }
-
-    #[test]
-    fn figures_are_cadvisors() {
-        let v1 = r#"{"cpu_stats": {"cpu_usage": {"total_usage": 1500000000}}, "memory_stats":
-            {"usage": 9000, "stats": {"inactive_file": 1, "total_inactive_file": 4000}}}"#;
-        let usage = figures(running(), &stats(v1));
-        assert_eq!((usage.cpu_seconds, usage.working_set_bytes), (1.5, 5000));
-        let v2 = r#"{"memory_stats": {"usage": 9000, "stats": {"inactive_file": 10000}}}"#;
-        assert_eq!(figures(running(), &stats(v2)).working_set_bytes, 0);
-        assert_eq!(figures(running(), &stats("{}")).cpu_seconds, 0.0);
-    }
-
-    #[test]
-    fn details_are_read_from_both_versions_of_control_groups() {
-        let v1 = r#"{"name": "/k8s_web", "cpu_stats": {"throttling_data": {"periods": 9,
-            "throttled_periods": 2, "throttled_time": 500000000}},
-            "memory_stats": {"usage": 90, "stats": {"total_rss": 40, "rss": 1, "total_cache": 50}},
-            "blkio_stats": {"io_service_bytes_recursive": [
-                {"major": 9999, "minor": 1, "op": "Read", "value": 7},
-                {"major": 9999, "minor": 1, "op": "Write", "value": 8},
-                {"major": 9999, "minor": 1, "op": "Total", "value": 15}]}}"#;
-        let usage = figures(running(), &stats(v1));
-        let detail = Detail {
-            cpu_periods: 9,
-            cpu_throttled_periods: 2,
-            cpu_throttled_seconds: 0.5,
-            memory_bytes: 90,
-            rss_bytes: 40,
-            cache_bytes: 50,
-            disks: [("9999:1".to_owned(), (7, 8))].into(),
-            ..Detail::default()
-        };
-        assert_eq!((usage.name.as_str(), usage.detail), ("k8s_web", detail));
-        let v2 = r#"{"memory_stats": {"usage": 90, "stats": {"anon": 30, "file": 60}}}"#;
-        let detail = figures(running(), &stats(v2)).detail;
-        assert_eq!((detail.rss_bytes, detail.cache_bytes), (30, 60));
     }
 }

@@ -24,7 +24,7 @@ use tokio::{io::duplex, sync::Notify, task::spawn_blocking, time::timeout};
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::claim_directories::ClaimDirectories;
-use crate::{clock, pod_workers::PodsHandle, runtime::docker::DockerRuntime};
+use crate::{clock, pod_workers::PodsHandle, runtime::engine::ContainerEngine};
 
 /// Size of the buffer between the disk and the network.
 const PIPE_BYTES: usize = 256 << 10;
@@ -33,9 +33,9 @@ const PIPE_BYTES: usize = 256 << 10;
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Clone)]
-struct Volumes {
+struct Volumes<E> {
     folders: ClaimDirectories,
-    pods: PodsHandle<DockerRuntime>,
+    pods: PodsHandle<E>,
     /// Notified when the list of folders may have changed.
     changed: Arc<Notify>,
 }
@@ -48,18 +48,21 @@ struct ClaimQuery {
 }
 
 /// `/volumes/{folder}`, `/volumes/{folder}/undelete`
-pub(crate) fn router(
+pub(crate) fn router<E: ContainerEngine>(
     folders: ClaimDirectories,
-    pods: PodsHandle<DockerRuntime>,
+    pods: PodsHandle<E>,
     changed: Arc<Notify>,
 ) -> Router {
     Router::new()
-        .route("/volumes/{folder}", get(read).put(write))
-        .route("/volumes/{folder}/undelete", post(undelete))
+        .route("/volumes/{folder}", get(read::<E>).put(write::<E>))
+        .route("/volumes/{folder}/undelete", post(undelete::<E>))
         .with_state(Volumes { folders, pods, changed })
 }
 
-async fn read(State(volumes): State<Volumes>, UrlPath(id): UrlPath<String>) -> Response {
+async fn read<E: ContainerEngine>(
+    State(volumes): State<Volumes<E>>,
+    UrlPath(id): UrlPath<String>,
+) -> Response {
     let places = [volumes.folders.path(&id), volumes.folders.trashed_path(&id)];
     let Some(path) = places.into_iter().flatten().find(|path| path.is_dir()) else {
         return missing(&id);
@@ -78,8 +81,8 @@ async fn read(State(volumes): State<Volumes>, UrlPath(id): UrlPath<String>) -> R
     ([(header::CONTENT_TYPE, "application/x-tar")], body).into_response()
 }
 
-async fn write(
-    State(Volumes { folders, pods, changed }): State<Volumes>,
+async fn write<E: ContainerEngine>(
+    State(Volumes { folders, pods, changed }): State<Volumes<E>>,
     UrlPath(id): UrlPath<String>,
     Query(query): Query<ClaimQuery>,
     request: Request,
@@ -137,7 +140,10 @@ fn chunks(body: Body) -> impl Stream<Item = io::Result<Bytes>> {
     })
 }
 
-async fn undelete(State(volumes): State<Volumes>, UrlPath(id): UrlPath<String>) -> Response {
+async fn undelete<E: ContainerEngine>(
+    State(volumes): State<Volumes<E>>,
+    UrlPath(id): UrlPath<String>,
+) -> Response {
     let (folders, folder) = (volumes.folders, id.clone());
     let moved = spawn_blocking(move || folders.undelete(&folder)).await;
     volumes.changed.notify_one();

@@ -1,6 +1,6 @@
 //! The requests to Docker for a sandbox and for a container.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 
 use agent_core::{
     Assignment, ContainerSpec,
@@ -25,7 +25,13 @@ use bollard::{
     },
 };
 
-use crate::{network::veth, runtime::pause_image, storage::disk::Disk};
+use crate::{
+    network::veth,
+    runtime::{
+        engine::{ContainerMount, SandboxConfig},
+        pause_image,
+    },
+};
 
 /// Logs of one container: five files of 10 MiB (the kubelet's own limits).
 const LOG_SIZE: (&str, &str) = ("10m", "5");
@@ -52,11 +58,10 @@ const NAMESPACE_CAPABILITIES: [&str; 2] = ["SYS_ADMIN", "SETPCAP"];
 
 pub(super) fn sandbox_body(
     want: &Assignment,
-    (ip, ip6): (Option<Ipv4Addr>, Option<Ipv6Addr>),
-    (mode, network): (NetworkMode, &str),
-    cgroup_parent: Option<String>,
+    config: SandboxConfig,
     oom_score_adj: i64,
 ) -> ContainerCreateBody {
+    let SandboxConfig { mode, network, ip, ip6, cgroup_parent } = config;
     let spec = &want.sandbox;
     let mut labels = want.labels();
     labels.insert(labels::KIND.into(), "sandbox".into());
@@ -77,9 +82,9 @@ pub(super) fn sandbox_body(
         cmd: words(&[pause_image::OWN_NETWORK]).filter(|_| is_bridged),
         hostname: Some(spec.hostname.clone()).filter(|h| !h.is_empty()),
         labels: Some(labels.into_iter().collect()),
-        networking_config: (mode == NetworkMode::Engine).then(|| endpoint(network, ip)),
+        networking_config: (mode == NetworkMode::Engine).then(|| endpoint(&network, ip)),
         host_config: Some(HostConfig {
-            network_mode: host(mode != NetworkMode::Engine, network),
+            network_mode: host(mode != NetworkMode::Engine, &network),
             ipc_mode: host(spec.host_ipc, "shareable"),
             pid_mode: Some("host".to_owned()).filter(|_| spec.host_pid),
             oom_score_adj: Some(oom_score_adj),
@@ -115,66 +120,40 @@ fn users_mode(users: Users) -> Option<String> {
     (users == Users::Host).then(|| "host".to_owned())
 }
 
-/// All mounts of one container.
-pub(super) fn mounts(
-    disk: &Disk,
-    want: &Assignment,
-    make: &Make,
-) -> std::io::Result<Vec<BindMount>> {
-    let spec =
-        want.container(&make.name).ok_or_else(|| std::io::Error::other("no such container"))?;
-    let bind = |source: std::path::PathBuf, target: &str, read_only: bool, propagation: &str| {
-        let propagation = match propagation {
-            "rslave" => MountBindOptionsPropagationEnum::RSLAVE,
-            "rshared" => MountBindOptionsPropagationEnum::RSHARED,
-            _ => MountBindOptionsPropagationEnum::RPRIVATE,
-        };
-        BindMount {
-            source: Some(source.to_string_lossy().into_owned()),
-            target: Some(target.to_owned()),
-            typ: Some(MountType::BIND),
-            read_only: Some(read_only),
-            bind_options: Some(MountBindOptions {
-                propagation: Some(propagation),
-                ..MountBindOptions::default()
-            }),
-            ..BindMount::default()
+/// A mount in Docker's form.
+pub(super) fn mount(mount: &ContainerMount) -> BindMount {
+    match mount {
+        ContainerMount::Bind { source, target, read_only, propagation } => {
+            let propagation = match *propagation {
+                "rslave" => MountBindOptionsPropagationEnum::RSLAVE,
+                "rshared" => MountBindOptionsPropagationEnum::RSHARED,
+                _ => MountBindOptionsPropagationEnum::RPRIVATE,
+            };
+            BindMount {
+                source: Some(source.to_string_lossy().into_owned()),
+                target: Some(target.clone()),
+                typ: Some(MountType::BIND),
+                read_only: Some(*read_only),
+                bind_options: Some(MountBindOptions {
+                    propagation: Some(propagation),
+                    ..MountBindOptions::default()
+                }),
+                ..BindMount::default()
+            }
         }
-    };
-    let mut all = vec![];
-    for (index, mount) in spec.mounts.iter().enumerate() {
-        if let Some(shown) = spec.volume_images.iter().find(|v| v.volume == mount.volume) {
-            all.push(image_mount(shown, mount));
-            continue;
+        ContainerMount::Image { image, mount } => image_mount(image, mount),
+        ContainerMount::Nfs { server, path, options, mount, read_only } => {
+            nfs_mount(server, path, options, mount, *read_only)
         }
-        let volume = want.volumes.iter().find(|volume| volume.name == mount.volume);
-        let read_only = mount.read_only || volume.is_some_and(|volume| volume.read_only);
-        if let Some(Ok(Source::Nfs { server, path, options })) = volume.map(|v| &v.source) {
-            all.push(nfs_mount((server, path, options), mount, read_only));
-            continue;
-        }
-        let source = disk.container_source(want, &make.name, index, mount)?;
-        all.push(bind(source, &mount.path, read_only, mount.propagation));
     }
-    let taken = |path: &str| spec.mounts.iter().any(|m| m.path == path);
-    if let Some(hosts) = want.sandbox.hosts.as_ref().filter(|_| !taken("/etc/hosts")) {
-        all.push(bind(disk.pod_file(&want.uid, "hosts", hosts)?, "/etc/hosts", false, ""));
-    }
-    if !taken("/etc/resolv.conf") {
-        let source = disk.pod_file(&want.uid, "resolv.conf", &want.sandbox.resolv_conf)?;
-        all.push(bind(source, "/etc/resolv.conf", false, ""));
-    }
-    if !taken(&spec.message_path) && spec.message_path.starts_with('/') {
-        let source = disk.message_file(&want.uid, &make.name, make.attempt)?;
-        all.push(bind(source, &spec.message_path, false, ""));
-    }
-    Ok(all)
 }
 
-/// The mount of an NFS folder. Docker's volume driver mounts the folder when the container starts,
-/// and unmounts it when the last container ends, so the agent itself never opens the folder.
-pub(super) fn nfs_mount(
-    (server, path, options): (&str, &str, &[String]),
+/// The mount of an NFS export. Docker's volume driver mounts it when the container starts, and
+/// unmounts it when the last container ends, so the agent itself never opens it.
+fn nfs_mount(
+    server: &str,
+    path: &str,
+    options: &[String],
     mount: &Mount,
     read_only: bool,
 ) -> BindMount {
@@ -220,10 +199,10 @@ fn local_driver(options: [(&str, &str); 3]) -> MountVolumeOptionsDriverConfig {
 }
 
 /// The mount of an image, or of a part of it.
-fn image_mount(shown: &VolumeImage, mount: &Mount) -> BindMount {
+fn image_mount(image: &VolumeImage, mount: &Mount) -> BindMount {
     let part = Some(mount.sub_path.clone()).filter(|path| !path.is_empty());
     BindMount {
-        source: Some(shown.image.clone()),
+        source: Some(image.image.clone()),
         target: Some(mount.path.clone()),
         typ: Some(MountType::IMAGE),
         read_only: Some(true),
@@ -416,4 +395,92 @@ pub(super) fn credentials(login: &Login, image: &str) -> DockerCredentials {
         return DockerCredentials { identitytoken: secret, ..bare };
     }
     DockerCredentials { username: Some(login.user.clone()), password: secret, ..bare }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn image_references_split_as_docker_splits_them() {
+        for (image, name, tag) in [
+            ("web", "web", "latest"),
+            ("web:1", "web", "1"),
+            ("localhost:5000/web", "localhost:5000/web", "latest"),
+            ("localhost:5000/a/web:1.2", "localhost:5000/a/web", "1.2"),
+            ("web@sha256:ab", "web", "sha256:ab"),
+        ] {
+            assert_eq!(reference(image), (name.to_owned(), tag.to_owned()), "{image}");
+        }
+    }
+
+    #[test]
+    fn layers_stand_for_an_image_where_an_engine_shows_none() {
+        let image = BindMount { target: Some("/shown".into()), ..BindMount::default() };
+        let stored = |name: &str, layers: &[(&str, &str)]| {
+            let data = layers.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
+            Some(DriverData { name: name.to_owned(), data })
+        };
+        let options = |layers: &[(&str, &str)]| {
+            let mount = layers_mount(&image, stored("overlay2", layers)).unwrap();
+            assert_eq!(mount.target, image.target);
+            let driver = mount.volume_options.unwrap().driver_config.unwrap();
+            let options = driver.options.unwrap();
+            ["type", "device", "o"].map(|name| options[name].clone()).join(" ")
+        };
+        assert_eq!(options(&[("UpperDir", "/1")]), "none /1 ro,bind");
+        let three = [("UpperDir", "/3"), ("LowerDir", "/2:/1")];
+        assert_eq!(options(&three), "overlay overlay ro,lowerdir=/3:/2:/1");
+        assert_eq!(layers_mount(&image, stored("zfs", &three)), None);
+        let part = BindMount { image_options: Some(MountImageOptions::default()), ..image.clone() };
+        assert_eq!(layers_mount(&part, stored("overlay2", &three)), None);
+    }
+
+    #[test]
+    fn a_folder_of_a_file_server_is_mounted_by_the_engine() {
+        let (volume, path) = ("photos".to_owned(), "/photos".to_owned());
+        let at = |sub_path: &str| Mount {
+            volume: volume.clone(),
+            path: path.clone(),
+            sub_path: sub_path.to_owned(),
+            read_only: false,
+            propagation: "",
+        };
+        let options = ["nfsvers=4".to_owned()];
+        let mount = |sub: &str, read_only| {
+            let mount = nfs_mount("files.example.org", "/all", &options, &at(sub), read_only);
+            assert_eq!(
+                (mount.target.as_deref(), mount.read_only),
+                (Some("/photos"), Some(read_only))
+            );
+            let volume = mount.volume_options.unwrap();
+            let options = volume.driver_config.unwrap().options.unwrap();
+            let text = ["type", "device", "o"].map(|name| options[name].clone()).join(" ");
+            (text, volume.subpath)
+        };
+        let whole = "nfs :/all addr=files.example.org,nfsvers=4".to_owned();
+        assert_eq!(mount("", false), (whole, None));
+        let read = "nfs :/all addr=files.example.org,ro,nfsvers=4".to_owned();
+        assert_eq!(mount("2026", true), (read, Some("2026".to_owned())));
+
+        let is_accepted = |sub: &str, version| {
+            let mount = nfs_mount("files", "/all", &[], &at(sub), false);
+            check_sub_paths(&[mount], version).is_ok()
+        };
+        assert!(is_accepted("", (1, 41)) && is_accepted("2026", (1, 45)));
+        assert!(!is_accepted("2026", (1, 44)), "the container would get the whole export");
+    }
+
+    #[test]
+    fn a_login_for_a_pattern_is_sent_with_the_host_of_the_image() {
+        let login = |user: &str| Login {
+            registry: "*.example.com".into(),
+            user: user.into(),
+            password: "pw".into(),
+        };
+        let sent = credentials(&login("ada"), "reg.example.com/web:1");
+        assert_eq!(sent.serveraddress.as_deref(), Some("reg.example.com"));
+        let token = credentials(&login("<token>"), "reg.example.com/web:1");
+        assert_eq!((token.identitytoken.as_deref(), token.password), (Some("pw"), None));
+    }
 }

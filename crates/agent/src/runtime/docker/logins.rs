@@ -41,14 +41,14 @@ pub(super) async fn for_image(path: &Path, image: &str) -> NodeLogins {
         }
     };
     let mut found = match config.helper(image) {
-        Some(call) => ask(&call).await,
+        Some(call) => call_helper(&call).await,
         None => NodeLogins::default(),
     };
     found.logins.extend(config.logins(image));
     found
 }
 
-async fn ask(call: &HelperCall) -> NodeLogins {
+async fn call_helper(call: &HelperCall) -> NodeLogins {
     let none = || format!("{} has no login for {}", call.program, call.server);
     let login = match run(&Netns::own(), &call.program, &["get"], &call.server, HELPER).await {
         Ok(output) => call.login(&output).ok_or_else(none),
@@ -91,7 +91,7 @@ mod tests {
         // A file that this process wrote may still be open in the child of another test.
         let (script, program) = (script.display().to_string(), program.display().to_string());
         run(&Netns::own(), "install", &[&script, &program], "", HELPER).await.unwrap();
-        let found = ask(&HelperCall { program, server: "reg.test".into() }).await;
+        let found = call_helper(&HelperCall { program, server: "reg.test".into() }).await;
         assert_eq!((&*found.logins[0].user, &*found.logins[0].password), ("get", "reg.test"));
     }
 }

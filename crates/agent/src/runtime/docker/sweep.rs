@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::Error;
+use agent_core::runtime::Error;
 
 /// Time between two lists: longer than the engine needs to create a container.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
@@ -16,11 +16,15 @@ const QUIET_ROUNDS: usize = 2;
 
 /// Lists and removes containers until the list is empty. Returns a problem for each remaining
 /// container.
-pub(super) async fn sweep(
-    list: impl AsyncFn() -> Result<Vec<String>, Error>,
-    remove: impl AsyncFn(String) -> Result<(), Error>,
+pub(super) async fn sweep<L, R>(
+    list: impl Fn() -> L,
+    remove: impl Fn(String) -> R,
     pause: Duration,
-) -> Vec<String> {
+) -> Vec<String>
+where
+    L: Future<Output = Result<Vec<String>, Error>>,
+    R: Future<Output = Result<(), Error>>,
+{
     let mut problems = Vec::new();
     let mut quiet = 0;
     for round in 0..ROUNDS_MAX {
@@ -53,24 +57,27 @@ pub(super) async fn sweep(
 
 #[cfg(test)]
 mod tests {
-    use std::cell::{Cell, RefCell};
+    use std::{
+        cell::{Cell, RefCell},
+        future::ready,
+    };
 
     use super::*;
 
     /// Returns the removed containers and the problems, for these lists and refused removals.
     async fn check(lists: &[&[&str]], refused: &[&str]) -> (Vec<String>, Vec<String>) {
         let (round, removed) = (Cell::new(0), RefCell::new(Vec::new()));
-        let list = async || {
+        let list = || {
             let ids = lists.get(round.get()).or(lists.last()).copied().unwrap_or_default();
             round.set(round.get() + 1);
-            Ok(ids.iter().map(|id| (*id).to_owned()).collect())
+            ready(Ok(ids.iter().map(|id| (*id).to_owned()).collect()))
         };
-        let remove = async |id: String| {
+        let remove = |id: String| {
             if refused.contains(&id.as_str()) {
-                return Err(Error::Refused("busy".to_owned()));
+                return ready(Err(Error::Refused("busy".to_owned())));
             }
             removed.borrow_mut().push(id);
-            Ok(())
+            ready(Ok(()))
         };
         let problems = sweep(list, remove, Duration::ZERO).await;
         (removed.into_inner(), problems)

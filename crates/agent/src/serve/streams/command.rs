@@ -4,26 +4,23 @@ use std::time::Duration;
 
 use agent_core::runtime::Error;
 use hyper::body::Bytes;
-use streaming::{
-    Command, Size, StreamEnd,
-    multiplex::{Frames, Source},
-};
+use streaming::{Command, Size, Source, StreamEnd};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     sync::mpsc,
 };
 
 use super::{CHUNK_BYTES, PIECES_MAX};
-use crate::runtime::{Attachment, Process, Runtime, Wire};
+use crate::runtime::engine::{Attachment, Demultiplexer, Process, StreamService, Wire};
 
-/// Milliseconds before each check of a command whose outputs have ended; Docker notices its end a
-/// little later.
-const ENDED_LOOKS_MS: [u64; 8] = [0, 10, 50, 100, 500, 1000, 3000, 5000];
+/// Milliseconds before each check of a command whose outputs have ended; the engine notices its end
+/// a little later.
+const EXIT_POLLS_MS: [u64; 8] = [0, 10, 50, 100, 500, 1000, 3000, 5000];
 
 /// A command to run, or a container to attach to.
 #[derive(Clone, Debug)]
 pub(super) struct Job {
-    /// Docker's id of the container.
+    /// The engine's id of the container.
     pub(super) container: String,
     /// The client's options.
     pub(super) command: Command,
@@ -67,32 +64,32 @@ pub(super) fn client() -> (Client, Ends) {
 
 /// Runs the job until it ends, and reports its result. When the client disconnects, the input of
 /// the process ends, and so does the job.
-pub(super) async fn run<R: Runtime>(runtime: &R, job: &Job, mut client: Client) {
+pub(super) async fn run<E: StreamService>(engine: &E, job: &Job, mut client: Client) {
     let attached = match job.attach {
-        true => runtime.attach(&job.container, &job.command).await,
-        false => runtime.exec(&job.container, &job.command).await,
+        true => engine.attach(&job.container, &job.command).await,
+        false => engine.exec(&job.container, &job.command).await,
     };
     let out = client.out.clone();
     let ended = match attached {
-        Ok(attached) => carry(runtime, job, attached, &mut client).await,
+        Ok(attached) => carry(engine, job, attached, &mut client).await,
         Err(error) => StreamEnd::Failed(error.to_string()),
     };
     // The client may have disconnected.
     let _gone = out.send(Out::Ended(ended)).await;
 }
 
-async fn carry<R: Runtime>(
-    runtime: &R,
+async fn carry<E: StreamService>(
+    engine: &E,
     job: &Job,
     attached: Attachment,
     client: &mut Client,
 ) -> StreamEnd {
-    let Attachment { wire, tty, process } = attached;
+    let Attachment { wire, demultiplexer, process } = attached;
     let (from, to) = tokio::io::split(wire);
-    let output = drain(from, tty, &job.command, &client.out);
+    let output = drain(from, demultiplexer, &job.command, &client.out);
     let inputs = async {
         let feeding = feed(to, job.command.stdin, &mut client.stdin);
-        let (_to, ()) = tokio::join!(feeding, follow(runtime, &process, &mut client.sizes));
+        let (_to, ()) = tokio::join!(feeding, follow(engine, &process, &mut client.sizes));
         std::future::pending().await
     };
     let drained = tokio::select! {
@@ -103,7 +100,7 @@ async fn carry<R: Runtime>(
     match (drained, process) {
         (Err(error), _) => StreamEnd::Failed(error.to_string()),
         (Ok(()), Process::Container(_)) => StreamEnd::Success,
-        (Ok(()), Process::Exec(id)) => match exit(runtime, &id).await {
+        (Ok(()), Process::Exec(id)) => match exit(engine, &id).await {
             Ok(ended) => ended,
             Err(error) => StreamEnd::Failed(error.to_string()),
         },
@@ -129,9 +126,9 @@ async fn feed(
     to
 }
 
-async fn follow<R: Runtime>(runtime: &R, process: &Process, sizes: &mut mpsc::Receiver<Size>) {
+async fn follow<E: StreamService>(engine: &E, process: &Process, sizes: &mut mpsc::Receiver<Size>) {
     while let Some(size) = sizes.recv().await {
-        if let Err(error) = runtime.resize(process, size).await {
+        if let Err(error) = engine.resize_terminal(process, size).await {
             tracing::debug!(event = "terminal not resized", %error);
         }
     }
@@ -140,12 +137,11 @@ async fn follow<R: Runtime>(runtime: &R, process: &Process, sizes: &mut mpsc::Re
 /// Copies the process' outputs until they end.
 async fn drain(
     mut from: ReadHalf<Wire>,
-    tty: bool,
+    mut demultiplexer: Option<Box<dyn Demultiplexer>>,
     command: &Command,
     out: &mpsc::Sender<Out>,
 ) -> std::io::Result<()> {
     let gone = |_| std::io::Error::other("the client has gone");
-    let mut frames = Frames::default();
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
         let read = match from.read(&mut buffer).await {
@@ -153,9 +149,9 @@ async fn drain(
             Ok(read) => &buffer[..read],
             Err(error) => return Err(error),
         };
-        let pieces = match tty {
-            true => vec![(Source::Stdout, read)],
-            false => frames.receive(read).map_err(std::io::Error::other)?,
+        let pieces = match &mut demultiplexer {
+            Some(demultiplexer) => demultiplexer.split(read)?,
+            None => vec![(Source::Stdout, read)],
         };
         for (source, piece) in pieces {
             let wanted = match source {
@@ -169,10 +165,10 @@ async fn drain(
     }
 }
 
-async fn exit<R: Runtime>(runtime: &R, exec: &str) -> Result<StreamEnd, Error> {
-    for wait in ENDED_LOOKS_MS {
+async fn exit<E: StreamService>(engine: &E, exec: &str) -> Result<StreamEnd, Error> {
+    for wait in EXIT_POLLS_MS {
         tokio::time::sleep(Duration::from_millis(wait)).await;
-        match runtime.exit_code(exec).await? {
+        match engine.exit_code(exec).await? {
             Some(0) => return Ok(StreamEnd::Success),
             Some(code) => return Ok(StreamEnd::Exit(code)),
             None => {}

@@ -14,7 +14,10 @@ use super::{
     Activity, CHUNK_BYTES,
     spdy::{Answers, Connection, Hangup, Stream},
 };
-use crate::runtime::{Duplex, Runtime, Wire};
+use crate::runtime::{
+    PodRuntime,
+    engine::{ContainerEngine, Duplex, Wire},
+};
 
 /// Most connections of one port-forward at a time; a browser opens a few dozen.
 const CONNECTIONS_MAX: usize = 256;
@@ -33,7 +36,11 @@ pub(super) struct Target {
 
 impl Target {
     /// Connects to a port of the pod; an error has Kubernetes' words.
-    pub(super) async fn connect<R: Runtime>(&self, runtime: &R, port: u16) -> Result<Wire, String> {
+    pub(super) async fn connect<E: ContainerEngine>(
+        &self,
+        runtime: &PodRuntime<E>,
+        port: u16,
+    ) -> Result<Wire, String> {
         runtime.connect(&self.sandbox, port).await.map_err(|error| {
             format!("error forwarding port {port} to pod {}, uid : {error}", self.pod)
         })
@@ -48,7 +55,11 @@ struct Half {
 }
 
 /// Serves a port-forward until the client disconnects.
-pub(super) async fn spdy<R: Runtime>(io: impl Duplex, runtime: &R, target: &Target) {
+pub(super) async fn spdy<E: ContainerEngine>(
+    io: impl Duplex,
+    runtime: &PodRuntime<E>,
+    target: &Target,
+) {
     let mut connection = Connection::start(io);
     let mut halves: BTreeMap<String, Half> = BTreeMap::new();
     let mut running = JoinSet::new();
@@ -104,7 +115,12 @@ struct Each {
 }
 
 impl Each {
-    async fn carry<R: Runtime>(self, runtime: &R, target: &Target, mut data: Stream) {
+    async fn carry<E: ContainerEngine>(
+        self,
+        runtime: &PodRuntime<E>,
+        target: &Target,
+        mut data: Stream,
+    ) {
         let (id, gone) = (data.id, data.gone.clone());
         let connected = match data.header("port").parse() {
             Ok(port) => target.connect(runtime, port).await,

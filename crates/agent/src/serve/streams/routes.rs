@@ -26,7 +26,7 @@ use super::{
     forward::{self, Target},
     spdy, tunnel, websocket,
 };
-use crate::{pod_workers::PodsHandle, runtime::Runtime};
+use crate::{pod_workers::PodsHandle, runtime::engine::ContainerEngine};
 
 /// The header with the client's SPDY protocols, and with the server's choice.
 const PROTOCOL: &str = "x-stream-protocol-version";
@@ -38,12 +38,12 @@ const DIAL: &str = "mainstay-dial";
 type Refusal = (StatusCode, String);
 type Pairs = Query<Vec<(String, String)>>;
 
-struct Streams<R> {
-    pods: PodsHandle<R>,
+struct Streams<E> {
+    pods: PodsHandle<E>,
     slots: Arc<Semaphore>,
 }
 
-impl<R: Clone> Clone for Streams<R> {
+impl<E: Clone> Clone for Streams<E> {
     fn clone(&self) -> Self {
         Self { pods: self.pods.clone(), slots: self.slots.clone() }
     }
@@ -51,20 +51,20 @@ impl<R: Clone> Clone for Streams<R> {
 
 /// Serves exec, attach, port-forward and connections for proxies, for the pods of this node. The
 /// caller's rights are already checked.
-pub fn router<R: Runtime>(pods: PodsHandle<R>) -> Router {
+pub fn router<E: ContainerEngine>(pods: PodsHandle<E>) -> Router {
     let streams = Streams { pods, slots: Arc::new(Semaphore::new(STREAMS_MAX)) };
     Router::new()
-        .route("/exec/{namespace}/{pod}/{container}", any(exec::<R>))
-        .route("/attach/{namespace}/{pod}/{container}", any(attach::<R>))
-        .route("/portForward/{namespace}/{pod}", any(port_forward::<R>))
-        .route("/dial/{namespace}/{pod}/{port}", any(dial::<R>))
+        .route("/exec/{namespace}/{pod}/{container}", any(exec::<E>))
+        .route("/attach/{namespace}/{pod}/{container}", any(attach::<E>))
+        .route("/portForward/{namespace}/{pod}", any(port_forward::<E>))
+        .route("/dial/{namespace}/{pod}/{port}", any(dial::<E>))
         .with_state(streams)
 }
 
 type ContainerPath = Path<(String, String, String)>;
 
-async fn exec<R: Runtime>(
-    State(streams): State<Streams<R>>,
+async fn exec<E: ContainerEngine>(
+    State(streams): State<Streams<E>>,
     path: ContainerPath,
     query: Pairs,
     request: Request,
@@ -72,8 +72,8 @@ async fn exec<R: Runtime>(
     command(streams, path, query, request, false).await
 }
 
-async fn attach<R: Runtime>(
-    State(streams): State<Streams<R>>,
+async fn attach<E: ContainerEngine>(
+    State(streams): State<Streams<E>>,
     path: ContainerPath,
     query: Pairs,
     request: Request,
@@ -81,8 +81,8 @@ async fn attach<R: Runtime>(
     command(streams, path, query, request, true).await
 }
 
-async fn command<R: Runtime>(
-    streams: Streams<R>,
+async fn command<E: ContainerEngine>(
+    streams: Streams<E>,
     Path((namespace, pod, container)): ContainerPath,
     Query(query): Pairs,
     request: Request,
@@ -100,14 +100,14 @@ async fn command<R: Runtime>(
         Handshake::WebSocket(upgrade, protocol) => {
             Ok(upgrade.on_upgrade(move |socket| async move {
                 let _slot = slot;
-                websocket::command(socket, Packing::of(&protocol), &runtime, &job).await;
+                websocket::command(socket, Packing::of(&protocol), runtime.engine(), &job).await;
             }))
         }
         Handshake::Spdy(upgrade, protocol, answer) => {
             tokio::spawn(async move {
                 let _slot = slot;
                 if let Ok(io) = upgrade.await {
-                    spdy::command(TokioIo::new(io), protocol, &runtime, &job).await;
+                    spdy::command(TokioIo::new(io), protocol, runtime.engine(), &job).await;
                 }
             });
             Ok(answer)
@@ -115,8 +115,8 @@ async fn command<R: Runtime>(
     }
 }
 
-async fn port_forward<R: Runtime>(
-    State(streams): State<Streams<R>>,
+async fn port_forward<E: ContainerEngine>(
+    State(streams): State<Streams<E>>,
     Path((namespace, pod)): Path<(String, String)>,
     Query(query): Pairs,
     request: Request,
@@ -170,8 +170,8 @@ fn ports(query: &[(String, String)]) -> Result<Vec<u16>, Refusal> {
     }
 }
 
-async fn dial<R: Runtime>(
-    State(streams): State<Streams<R>>,
+async fn dial<E: ContainerEngine>(
+    State(streams): State<Streams<E>>,
     Path((namespace, pod, port)): Path<(String, String, u16)>,
     Query(query): Pairs,
     mut request: Request,
@@ -196,7 +196,7 @@ async fn dial<R: Runtime>(
     Ok(switching(DIAL, None))
 }
 
-impl<R> Streams<R> {
+impl<E> Streams<E> {
     fn slot(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let full = |_| {
             let text = format!("{STREAMS_MAX} streams are open on this node: close some");

@@ -7,8 +7,7 @@ use std::{
 
 use hyper::body::Bytes;
 use streaming::{
-    Sizes, StreamEnd,
-    multiplex::Source,
+    Sizes, Source, StreamEnd,
     spdy::{Decoder, Encoder, Event, Reset, StreamId},
 };
 use tokio::{
@@ -23,7 +22,7 @@ use super::{
     Activity, CHUNK_BYTES, LINGER, OPENING_MAX, PIECES_MAX,
     command::{self, Job, Out},
 };
-use crate::runtime::{Duplex, Runtime};
+use crate::runtime::engine::{Duplex, StreamService};
 
 /// The protocols of exec and attach over SPDY, the best first. Version 5 has no advantage here.
 pub(super) const COMMAND_PROTOCOLS: [&str; 4] =
@@ -238,11 +237,16 @@ async fn write<I: Duplex>(
 }
 
 /// Serves an exec or an attach.
-pub(super) async fn command<R: Runtime>(io: impl Duplex, protocol: &str, runtime: &R, job: &Job) {
+pub(super) async fn command<E: StreamService>(
+    io: impl Duplex,
+    protocol: &str,
+    engine: &E,
+    job: &Job,
+) {
     let mut connection = Connection::start(io);
     let opening = timeout(OPENING_MAX, gather(&mut connection, protocol, job)).await;
     if let Ok(Some(streams)) = opening {
-        converse(&mut connection, streams, protocol, runtime, job).await;
+        converse(&mut connection, streams, protocol, engine, job).await;
     }
     connection.end().await;
 }
@@ -276,11 +280,11 @@ async fn gather(
     Some(streams)
 }
 
-async fn converse<R: Runtime>(
+async fn converse<E: StreamService>(
     connection: &mut Connection,
     mut streams: BTreeMap<String, Stream>,
     protocol: &str,
-    runtime: &R,
+    engine: &E,
     job: &Job,
 ) {
     let (mut client, ends) = command::client();
@@ -308,7 +312,7 @@ async fn converse<R: Runtime>(
             }
         }
     };
-    let job_done = async { tokio::join!(command::run(runtime, job, client), output.all(ends.out)) };
+    let job_done = async { tokio::join!(command::run(engine, job, client), output.all(ends.out)) };
     let gone = async { while connection.streams.recv().await.is_some() {} };
     let resized = async {
         resize.await;

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{CHUNK_BYTES, websocket};
-use crate::runtime::{Wire, docker};
+use crate::runtime::{engine::Wire, pod_network};
 
 /// Longest time for a connection to a pod, with its handshake.
 const CONNECT: std::time::Duration = std::time::Duration::from_secs(10);
@@ -62,7 +62,7 @@ pub(super) async fn dial(ip: IpAddr, port: u16, tls: bool) -> Result<Wire, Strin
     let failed = |e: &dyn std::fmt::Display| format!("dial tcp {ip}:{port}: {e}");
     let connecting = async {
         let stream = TcpStream::connect((ip, port)).await;
-        let stream = stream.map_err(|e| failed(&docker::dial_error(&e)))?;
+        let stream = stream.map_err(|e| failed(&pod_network::dial_error(&e)))?;
         if !tls {
             return Ok(Box::new(stream) as Wire);
         }

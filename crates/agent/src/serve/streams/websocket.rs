@@ -16,7 +16,10 @@ use super::{
     command::{self, Ends, Job, Out},
     forward::{self, Target},
 };
-use crate::runtime::Runtime;
+use crate::runtime::{
+    PodRuntime,
+    engine::{ContainerEngine, StreamService},
+};
 
 /// Most bytes of one message. Some clients send all their input at once; the largest observed
 /// messages have 2 MiB.
@@ -25,10 +28,10 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 4 << 20;
 type Sink = SplitSink<WebSocket, Message>;
 
 /// Serves an exec or an attach.
-pub(super) async fn command<R: Runtime>(
+pub(super) async fn command<E: StreamService>(
     socket: WebSocket,
     packing: Packing,
-    runtime: &R,
+    engine: &E,
     job: &Job,
 ) {
     let (mut sink, mut source) = socket.split();
@@ -48,7 +51,7 @@ pub(super) async fn command<R: Runtime>(
         }
     };
     tokio::select! {
-        _ = async { tokio::join!(command::run(runtime, job, client), telling) } => {}
+        _ = async { tokio::join!(command::run(engine, job, client), telling) } => {}
         () = hearing => {}
         () = activity.idle() => {}
     }
@@ -116,11 +119,11 @@ pub(super) async fn close(mut sink: Sink, mut source: SplitStream<WebSocket>) {
 }
 
 /// Serves a port-forward whose ports are in the request; each port has two channels.
-pub(super) async fn forward<R: Runtime>(
+pub(super) async fn forward<E: ContainerEngine>(
     socket: WebSocket,
     packing: Packing,
     ports: Vec<u16>,
-    runtime: &R,
+    runtime: &PodRuntime<E>,
     target: &Target,
 ) {
     let (mut sink, mut source) = socket.split();
@@ -180,10 +183,10 @@ struct Port {
 }
 
 impl Port {
-    async fn carry<R: Runtime>(
+    async fn carry<E: ContainerEngine>(
         self,
         first: Vec<Vec<u8>>,
-        runtime: &R,
+        runtime: &PodRuntime<E>,
         target: &Target,
         mut bytes: mpsc::Receiver<Bytes>,
     ) {

@@ -1,17 +1,14 @@
 //! Docker's format for two outputs on one stream (docs.docker.com/reference/api/engine: "Stream
 //! format").
 
+use std::io;
+
+use streaming::Source;
+
+use crate::runtime::engine::Demultiplexer;
+
 /// Bytes of a frame's head: source, three zeros, length.
 const HEAD_BYTES: usize = 8;
-
-/// One of the two outputs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
-    /// The standard output, or the content of a terminal.
-    Stdout,
-    /// The standard error.
-    Stderr,
-}
 
 /// The error for bytes that are not in Docker's format; most likely the container has a terminal,
 /// whose stream has no frames.
@@ -59,6 +56,12 @@ impl Frames {
             };
         }
         Ok(rest)
+    }
+}
+
+impl Demultiplexer for Frames {
+    fn split<'a>(&mut self, bytes: &'a [u8]) -> io::Result<Vec<(Source, &'a [u8])>> {
+        self.receive(bytes).map_err(io::Error::other)
     }
 }
 

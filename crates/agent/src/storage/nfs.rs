@@ -20,7 +20,7 @@ const DECISIVE: [&str; 9] =
 const TRIAL: Duration = Duration::from_secs(10);
 
 /// Adds the newest version that works to the options of the NFS volumes that a container mounts.
-pub(super) async fn choose_versions(want: &mut Assignment, container: &str) {
+pub(crate) async fn choose_versions(want: &mut Assignment, container: &str) {
     let mounts = want.container(container).map(|spec| spec.mounts.clone()).unwrap_or_default();
     for volume in &mut want.volumes {
         if let Ok(Source::Nfs { server, path, options }) = &mut volume.source

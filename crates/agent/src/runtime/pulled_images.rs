@@ -1,8 +1,7 @@
-//! The images that this agent has pulled, and the images that it may remove.
+//! The images that this agent has pulled.
 //!
-//! The engine of a machine may also have images that other users have pulled. So the agent notes
-//! the names of its images in a file of its folder, and removes only these names. An image that has
-//! another name, too, or that a container uses, stays.
+//! The engine may also have images that other users have pulled. So the agent records the names of
+//! its own images in a file, and image garbage collection removes only those.
 
 use std::{
     collections::BTreeMap,
@@ -11,10 +10,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use agent_core::{node_status::image_gc::StoredImage, runtime::Error};
 use model::Timestamp;
 
-use crate::{runtime::docker::DockerRuntime, storage::disk::replace};
+use crate::{clock, storage::disk::replace};
 
 /// The names of the images that the agent pulled, with the times of the pulls. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -38,19 +36,37 @@ impl PulledImages {
         Self { file: file.into(), names: Arc::new(Mutex::new(names)) }
     }
 
-    /// Notes an image with its time; an image that is already noted keeps its earlier time.
+    /// Records an image with its time; an image that is already recorded keeps its earlier time.
     pub fn add(&self, name: &str, at: Timestamp) -> io::Result<()> {
         self.change(|names| {
             names.entry(name.to_owned()).or_insert(at.0);
         })
     }
 
-    /// Removes the note of an image that is gone.
+    /// Records the result of a pull from the image's ids before and after it: a new image, or the
+    /// older image that has lost its name to a newer one.
+    pub(super) fn record_pull(
+        &self,
+        reference: &str,
+        before: Option<String>,
+        after: Option<String>,
+    ) {
+        let known = self.all().contains_key(reference);
+        let older = before.clone().filter(|_| known && before != after);
+        let names = [(before.is_none()).then(|| reference.to_owned()), older];
+        for name in names.into_iter().flatten() {
+            if let Err(error) = self.add(&name, clock::now()) {
+                tracing::warn!(event = "pulled image not noted, so it stays", name, %error);
+            }
+        }
+    }
+
+    /// Removes the record of an image that is gone.
     pub fn forget(&self, name: &str) -> io::Result<()> {
         self.change(|names| names.retain(|known, _| known != name))
     }
 
-    /// All noted images, with the times of their pulls.
+    /// All recorded images, with the times of their pulls.
     pub fn all(&self) -> BTreeMap<String, Timestamp> {
         let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         names.iter().map(|(name, at)| (name.clone(), Timestamp(*at))).collect()
@@ -64,46 +80,6 @@ impl PulledImages {
             return Ok(());
         }
         replace(&self.file, &serde_json::to_vec(&*names)?, 0o600)
-    }
-}
-
-/// Lists and removes the images that the agent may remove.
-pub(super) struct Images {
-    machine: DockerRuntime,
-    every: bool,
-}
-
-impl Images {
-    pub(super) fn new(machine: DockerRuntime, every: bool) -> Self {
-        Self { machine, every }
-    }
-
-    /// The images that the agent may remove, each by the name that it may remove.
-    pub(super) async fn list(&self) -> Result<Vec<StoredImage>, Error> {
-        let mut names = self.machine.pulled().all();
-        if self.every {
-            names.extend(self.machine.image_names().await?);
-        }
-        let mut images = Vec::new();
-        for (reference, since) in names {
-            match self.machine.image_size(&reference).await? {
-                Some(bytes) => images.push(StoredImage { reference, bytes, since }),
-                None => self.forget(&reference),
-            }
-        }
-        Ok(images)
-    }
-
-    pub(super) async fn remove(&self, reference: &str) -> Result<(), Error> {
-        self.machine.remove_image(reference).await?;
-        self.forget(reference);
-        Ok(())
-    }
-
-    fn forget(&self, reference: &str) {
-        if let Err(error) = self.machine.pulled().forget(reference) {
-            tracing::warn!(event = "pulled images not noted", %error);
-        }
     }
 }
 

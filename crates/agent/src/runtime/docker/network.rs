@@ -1,9 +1,8 @@
 //! The network of the pods in Docker.
 //!
-//! Only some pods need it: those whose containers have users of their own or another runtime
-//! ([`agent_core::pod::sandbox::NetworkMode::Engine`]). It uses the bridge that the agent made, so
-//! nothing is lost when `docker network prune` removes it. Older agents had it for all pods, and
-//! Docker made the bridge.
+//! Only pods with a user namespace or another OCI runtime need it. It uses the bridge that the
+//! agent created, so nothing is lost when `docker network prune` removes it. Older agents used it
+//! for all pods, and let Docker create the bridge.
 
 use bollard::{
     Docker,
@@ -11,7 +10,11 @@ use bollard::{
 };
 use tokio::time::timeout;
 
-use super::{DEADLINE, Error, Network};
+use super::client::DockerRuntime;
+use crate::{
+    network::{DEADLINE, Error, Network},
+    runtime::engine::NetworkService,
+};
 
 /// Docker's option for the name of the bridge.
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
@@ -23,37 +26,36 @@ const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 /// Docker's option for the largest packet of its containers.
 const MTU: &str = "com.docker.network.driver.mtu";
 
-/// Creates the network in Docker unless it exists.
-pub(crate) async fn ensure(docker: &Docker, want: &Network, mtu: u32) -> Result<(), Error> {
-    match inspect(docker, want).await? {
-        Some(_) => Ok(()),
-        None => create(docker, want, mtu).await,
-    }
-}
-
-/// Removes the network if no container uses it; returns whether a network was removed. An error if
-/// containers use a network with another range.
-pub(super) async fn remove_unused(docker: &Docker, want: &Network) -> Result<bool, Error> {
-    let Some(found) = inspect(docker, want).await? else { return Ok(false) };
-    let containers = found.containers.as_ref().map_or(0, |all| all.len());
-    if containers == 0 {
-        return remove(docker, &want.bridge).await.map(|()| true);
-    }
-    match subnet(&found).unwrap_or_default() {
-        range if range == want.pods.to_string() => Ok(false),
-        found => {
-            let (bridge, wanted) = (want.bridge.clone(), want.pods);
-            Err(Error::InUse { bridge, found, wanted, pods: containers })
+impl NetworkService for DockerRuntime {
+    async fn ensure_network(&self, want: &Network, mtu: u32) -> Result<(), Error> {
+        match inspect(&self.client, want).await? {
+            Some(_) => Ok(()),
+            None => create(&self.client, want, mtu).await,
         }
     }
-}
 
-/// Removes the network, if it exists.
-pub(super) async fn remove(docker: &Docker, name: &str) -> Result<(), Error> {
-    let what = format!("remove the Docker network {name}");
-    match within_deadline(&what, docker.remove_network(name)).await {
-        Err(Error::Docker { cause, .. }) if is_absent(&cause) => Ok(()),
-        other => other,
+    async fn remove_unused_network(&self, want: &Network) -> Result<Option<String>, Error> {
+        let Some(found) = inspect(&self.client, want).await? else { return Ok(None) };
+        let containers = found.containers.as_ref().map_or(0, |all| all.len());
+        if containers == 0 {
+            self.remove_network(&want.bridge).await?;
+            return Ok(Some(format!("removed the unused Docker network {}", want.bridge)));
+        }
+        match subnet(&found).unwrap_or_default() {
+            range if range == want.pods.to_string() => Ok(None),
+            found => {
+                let (bridge, wanted) = (want.bridge.clone(), want.pods);
+                Err(Error::InUse { bridge, found, wanted, pods: containers })
+            }
+        }
+    }
+
+    async fn remove_network(&self, name: &str) -> Result<(), Error> {
+        let what = format!("remove the Docker network {name}");
+        match within_deadline(&what, self.client.remove_network(name)).await {
+            Err(error) if is_absent(&error) => Ok(()),
+            other => other,
+        }
     }
 }
 
@@ -61,7 +63,7 @@ async fn inspect(docker: &Docker, want: &Network) -> Result<Option<NetworkInspec
     let what = format!("look at the Docker network {}", want.bridge);
     match within_deadline(&what, docker.inspect_network(&want.bridge, None)).await {
         Ok(found) => Ok(Some(found)),
-        Err(Error::Docker { cause, .. }) if is_absent(&cause) => Ok(None),
+        Err(error) if is_absent(&error) => Ok(None),
         Err(other) => Err(other),
     }
 }
@@ -90,14 +92,17 @@ async fn within_deadline<T>(
     call: impl Future<Output = Result<T, bollard::errors::Error>>,
 ) -> Result<T, Error> {
     match timeout(DEADLINE, call).await {
-        Ok(answer) => answer.map_err(|cause| Error::Docker { what: what.to_owned(), cause }),
+        Ok(answer) => {
+            answer.map_err(|cause| Error::Engine { what: what.to_owned(), cause: cause.into() })
+        }
         Err(_) => Err(Error::TimedOut { what: what.to_owned() }),
     }
 }
 
-fn is_absent(cause: &bollard::errors::Error) -> bool {
+fn is_absent(error: &Error) -> bool {
     use bollard::errors::Error::DockerResponseServerError;
-    matches!(cause, DockerResponseServerError { status_code: 404, .. })
+    let Error::Engine { cause, .. } = error else { return false };
+    matches!(cause.downcast_ref(), Some(DockerResponseServerError { status_code: 404, .. }))
 }
 
 fn subnet(found: &NetworkInspect) -> Option<String> {
