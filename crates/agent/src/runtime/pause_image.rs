@@ -1,4 +1,12 @@
-//! The image of the sandbox, which the binary contains.
+//! The sandbox image, which the binary contains.
+//!
+//! Its only file is the pause program; `build.rs` assembles it from `pause/ARCH.s`. With an
+//! argument ([`OWN_NETWORK`]), the program creates a network namespace, which the other containers
+//! of the pod join, and then drops all capabilities, including its bounding set. If one of these
+//! calls fails, it exits with status 1, because the pod would be on the node's network.
+//!
+//! Then it ignores SIGCHLD, so that the kernel reaps the processes that PID 1 inherits in a shared
+//! process namespace, and sleeps until it is killed.
 
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -11,6 +19,12 @@ pub const OLD_SANDBOX: &str = "mainstay.io/sandbox:1";
 
 /// The argument with which the sandbox's program makes a network namespace.
 pub const OWN_NETWORK: &str = "own-network";
+
+/// The position-independent code and data of the pause program; the entry point is the first byte.
+const PAUSE_CODE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pause.bin"));
+
+/// The target architecture in an ELF header: `EM_AARCH64` or `EM_X86_64`.
+const ELF_MACHINE: u16 = if cfg!(target_arch = "aarch64") { 183 } else { 62 };
 
 /// A file of an image.
 #[derive(Clone, Copy, Debug)]
@@ -30,12 +44,9 @@ pub fn sandbox() -> std::io::Result<Vec<u8>> {
     archive(SANDBOX, &[file], &["/pause"])
 }
 
-/// The program of the sandbox, for this machine.
+/// The pause program as an executable for the target architecture.
 pub(crate) fn program() -> Vec<u8> {
-    match cfg!(target_arch = "aarch64") {
-        true => elf(183, &pause_aarch64()),
-        false => elf(62, &pause_x86_64()),
-    }
+    elf(ELF_MACHINE, PAUSE_CODE)
 }
 
 /// Writes an image with one layer as a Docker archive (`docker load`). All times are 1970, so that
@@ -83,123 +94,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// The data behind the code of the sandbox's program: the header of `capset` (version 3, this
-/// process), then a `struct sigaction` with `SIG_IGN` and no flags. Its last 24 bytes are zero, and
-/// so they are also an empty set of capabilities.
-fn data() -> [u8; 40] {
-    let mut data = [0; 40];
-    data[..4].copy_from_slice(&0x2008_0522u32.to_le_bytes());
-    data[8] = 1;
-    data
-}
-
-/// The program of the sandbox.
-///
-/// With an argument ([`OWN_NETWORK`]), it first makes a network namespace, which the other
-/// containers of the pod join, and then gives up every capability, also those that it could get
-/// back (the bounding set). If one of these calls fails, the program ends, because the pod would be
-/// on the node's network.
-///
-/// Then it ignores SIGCHLD, so that the kernel reaps the processes that process 1 inherits in a
-/// shared process namespace, and waits for ever.
-fn pause_x86_64() -> Vec<u8> {
-    let mut code = vec![
-        0x48, 0x83, 0x3c, 0x24, 1, // cmp qword [rsp], 1: the number of arguments
-        0x74, 77, // je hold
-        0xbf, 0, 0, 0, 0x40, // mov edi, CLONE_NEWNET
-        0xb8, 0x10, 1, 0, 0, // mov eax, unshare
-        0x0f, 0x05, // syscall
-        0x89, 0xc3, // mov ebx, eax
-        0xbf, 24, 0, 0, 0, // mov edi, PR_CAPBSET_DROP
-        0xbe, 21, 0, 0, 0, // mov esi, CAP_SYS_ADMIN
-        0xb8, 157, 0, 0, 0, // mov eax, prctl
-        0x0f, 0x05, // syscall
-        0x09, 0xc3, // or ebx, eax
-        0xbf, 24, 0, 0, 0, // mov edi, PR_CAPBSET_DROP
-        0xbe, 8, 0, 0, 0, // mov esi, CAP_SETPCAP
-        0xb8, 157, 0, 0, 0, // mov eax, prctl
-        0x0f, 0x05, // syscall
-        0x09, 0xc3, // or ebx, eax
-        0x48, 0x8d, 0x3d, 70, 0, 0, 0, // lea rdi, [rip + 70]: the header
-        0x48, 0x8d, 0x35, 79, 0, 0, 0, // lea rsi, [rip + 79]: no capability
-        0xb8, 126, 0, 0, 0, // mov eax, capset
-        0x0f, 0x05, // syscall
-        0x09, 0xc3, // or ebx, eax
-        0x75, 36, // jne fail
-        0xbf, 17, 0, 0, 0, // hold: mov edi, SIGCHLD
-        0x48, 0x8d, 0x35, 48, 0, 0, 0, // lea rsi, [rip + 48]: the action
-        0x31, 0xd2, // xor edx, edx
-        0x41, 0xba, 8, 0, 0, 0, // mov r10d, 8
-        0xb8, 13, 0, 0, 0, // mov eax, rt_sigaction
-        0x0f, 0x05, // syscall
-        0xb8, 34, 0, 0, 0, // again: mov eax, pause
-        0x0f, 0x05, // syscall
-        0xeb, 0xf7, // jmp again
-        0xbf, 1, 0, 0, 0, // fail: mov edi, 1
-        0xb8, 60, 0, 0, 0, // mov eax, exit
-        0x0f, 0x05, // syscall
-    ];
-    code.resize(136, 0);
-    code.extend(data());
-    code
-}
-
-/// The same for 64-bit ARM, which has no `pause`; `ppoll` without files waits for ever too.
-fn pause_aarch64() -> Vec<u8> {
-    const SVC: u32 = 0xd400_0001;
-    /// `orr x19, x19, x0`: collects the errors.
-    const COLLECT: u32 = 0xaa00_0273;
-    let mov = |register: u32, value: u32| 0xd280_0000 | (value << 5) | register;
-    // The address of the data at `offset`, which begin 38 instructions after the start.
-    let adr = |register: u32, at: u32, offset: u32| {
-        0x1000_0000 | ((38 - at + offset / 4) << 5) | register
-    };
-    let code = [
-        0xf940_03e0, // ldr x0, [sp]: the number of arguments
-        0xf100_041f, // cmp x0, 1
-        0x5400_0280, // b.eq hold
-        0xd2a8_0000, // mov x0, CLONE_NEWNET
-        mov(8, 97),  // unshare
-        SVC,
-        0xaa00_03f3, // mov x19, x0
-        mov(0, 24),  // PR_CAPBSET_DROP
-        mov(1, 21),  // CAP_SYS_ADMIN
-        mov(8, 167), // prctl
-        SVC,
-        COLLECT,
-        mov(0, 24), // PR_CAPBSET_DROP
-        mov(1, 8),  // CAP_SETPCAP
-        SVC,
-        COLLECT,
-        adr(0, 16, 0),  // the header
-        adr(1, 17, 16), // no capability
-        mov(8, 91),     // capset
-        SVC,
-        COLLECT,
-        0xb500_01d3, // cbnz x19, fail
-        mov(0, 17),  // hold: SIGCHLD
-        adr(1, 23, 8),
-        mov(2, 0),
-        mov(3, 8),
-        mov(8, 134), // rt_sigaction
-        SVC,
-        mov(0, 0), // again:
-        mov(1, 0),
-        mov(2, 0),
-        mov(3, 0),
-        mov(8, 73), // ppoll
-        SVC,
-        0x17ff_fffa, // b again
-        mov(0, 1),   // fail:
-        mov(8, 93),  // exit
-        SVC,
-    ];
-    let mut bytes: Vec<u8> = code.iter().flat_map(|word| word.to_le_bytes()).collect();
-    bytes.extend(data());
-    bytes
-}
-
-/// A static ELF executable of one segment that holds the headers and the code.
+/// A static ELF executable of one segment that holds the headers and the code. A linker's output
+/// differs between toolchains, and the image id would differ with it.
 fn elf(machine: u16, code: &[u8]) -> Vec<u8> {
     const BASE: u64 = 0x40_0000;
     const HEADERS: u64 = 64 + 56;
@@ -208,7 +104,7 @@ fn elf(machine: u16, code: &[u8]) -> Vec<u8> {
     out.extend(2u16.to_le_bytes()); // an executable
     out.extend(machine.to_le_bytes());
     out.extend(1u32.to_le_bytes());
-    out.extend((BASE + HEADERS).to_le_bytes()); // where it begins
+    out.extend((BASE + HEADERS).to_le_bytes()); // the entry point
     out.extend(64u64.to_le_bytes()); // program headers
     out.extend(0u64.to_le_bytes()); // no section headers
     out.extend(0u32.to_le_bytes());
@@ -253,6 +149,18 @@ mod tests {
         assert!(child.try_wait().unwrap().is_none(), "it ended");
         child.kill().unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(9));
+    }
+
+    /// A node loads the image only if it has none of that name, so new code needs a new name.
+    #[test]
+    fn the_image_name_identifies_the_program() {
+        let digest = if cfg!(target_arch = "aarch64") {
+            "b80bb96e622affc6857c888b7cec2bb7c657cfd660d29f81fb6aa5992aa96172"
+        } else {
+            "3691070cad6248fdf4464d79b34f490e8ddd542820dd909dcbeb0bad49399bd7"
+        };
+        let found = hex(&Sha256::digest(program()));
+        assert_eq!((SANDBOX, found.as_str()), ("mainstay.io/sandbox:2", digest));
     }
 
     #[test]
