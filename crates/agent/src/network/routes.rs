@@ -17,7 +17,7 @@ use agent_core::network::{
 use model::Cidr;
 use serde::Deserialize;
 
-use super::{encryption, tunnel};
+use super::{encryption::names, tunnel};
 use crate::command::{CommandError, Netns, run};
 
 /// The protocol number that marks the agent's routes in the kernel (free in
@@ -134,8 +134,7 @@ impl RouteLine {
             return Hop::Nowhere;
         }
         let device = self.dev.as_deref();
-        let encrypted =
-            Slot::ALL.into_iter().find(|slot| device == Some(encryption::device(*slot)));
+        let encrypted = Slot::ALL.into_iter().find(|slot| device == Some(names::device(*slot)));
         match encrypted {
             Some(slot) => Hop::Encrypted(slot),
             None if device == Some(tunnel::DEVICE) => Hop::Tunnel,
@@ -217,7 +216,7 @@ fn line(change: &Change) -> String {
                     let via = tunnel_hop(Ipv4Addr::new(a, b, c, d));
                     format!("{range} via {via} dev {}", tunnel::DEVICE)
                 }
-                (Hop::Encrypted(slot), _) => format!("{range} dev {}", encryption::device(*slot)),
+                (Hop::Encrypted(slot), _) => format!("{range} dev {}", names::device(*slot)),
                 (Hop::Nowhere, _) => format!("unreachable {range}"),
             };
             format!("route replace {target} proto {PROTOCOL} metric {}\n", metric(entry))

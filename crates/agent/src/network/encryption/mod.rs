@@ -10,6 +10,7 @@
 
 mod kernel;
 mod keys;
+pub(super) mod names;
 mod process;
 
 use std::{
@@ -26,6 +27,7 @@ use agent_core::network::{
 };
 use model::{Cidr, Timestamp};
 
+pub use self::names::device;
 use self::{keys::Keys, process::Process};
 use super::{tunnel, tunnel::Link};
 use crate::command::{CommandError, Netns, run};
@@ -81,14 +83,6 @@ pub struct Settings {
     pub keys: PathBuf,
     /// The clock by which all nodes change their keys.
     pub clock: fn() -> Timestamp,
-}
-
-/// The name of the device of a slot. `agent_core::network::rules` matches both names.
-pub fn device(slot: Slot) -> &'static str {
-    match slot {
-        Slot::First => "podwg0",
-        Slot::Second => "podwg1",
-    }
 }
 
 /// The other end of an encrypted link.
