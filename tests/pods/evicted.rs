@@ -6,7 +6,7 @@ use std::path::Path;
 use k8s_openapi::api::core::v1::Pod;
 use mainstay::{
     agent::{
-        eviction_manager::{Rules, Upkeep},
+        eviction_manager::{EvictionManager, Rules},
         runtime::docker::DockerRuntime,
     },
     agent_core::node_status::pressure::{Condition, Signal, Threshold},
@@ -33,8 +33,8 @@ fn evicted(p: &ObservedPod) -> bool {
     p.status.phase.as_deref() == Some("Failed") && p.status.reason.as_deref() == Some("Evicted")
 }
 
-fn upkeep(rules: Rules, dir: &Path, agent: &Agent) -> Upkeep<DockerRuntime> {
-    Upkeep::new(rules, dir.to_owned(), agent.handle.clone())
+fn manager(rules: Rules, dir: &Path, agent: &Agent) -> EvictionManager<DockerRuntime> {
+    EvictionManager::new(rules, dir.to_owned(), agent.handle.clone())
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn pods_leave_for_what_they_use_and_for_what_the_node_lacks() {
         // The node has enough resources: only the pod that uses too much disk is evicted.
         let mut rules = Rules::default();
         rules.eviction.hard.clear();
-        upkeep(rules.clone(), dir.path(), &agent).look().await;
+        manager(rules.clone(), dir.path(), &agent).synchronize().await;
         let seen = agent.until("too large", "large", evicted).await;
         let text = "Usage of EmptyDir volume \"tmp\" exceeds the limit \"64Ki\". ";
         assert_eq!(seen.status.message.as_deref(), Some(text));
@@ -68,9 +68,9 @@ fn pods_leave_for_what_they_use_and_for_what_the_node_lacks() {
         // The node never has enough memory: each check evicts one pod, beginning with the lowest
         // priority.
         rules.eviction.hard.insert(Signal::Memory, Threshold::Percent(100));
-        let mut upkeep = upkeep(rules, dir.path(), &agent);
-        upkeep.look().await;
-        let conditions = upkeep.conditions().borrow().clone();
+        let mut manager = manager(rules, dir.path(), &agent);
+        manager.synchronize().await;
+        let conditions = manager.conditions().borrow().clone();
         assert_eq!(conditions, [Condition::Memory].into());
         let seen = agent.until("low priority", "low", evicted).await;
         let message = seen.status.message.unwrap();

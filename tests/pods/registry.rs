@@ -9,7 +9,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use mainstay::{
     agent::{
-        eviction_manager::{Rules, Upkeep},
+        eviction_manager::{EvictionManager, Rules},
         runtime::engine::ImageService,
     },
     agent_core::node_status::image_gc::ImageRules,
@@ -77,11 +77,11 @@ async fn sweep(agent: &Agent, dir: &Path) {
     };
     let mut rules = Rules { images, ..Rules::default() };
     rules.eviction.hard.clear();
-    let mut upkeep = Upkeep::new(rules, dir.to_owned(), agent.handle.clone());
+    let mut manager = EvictionManager::new(rules, dir.to_owned(), agent.handle.clone());
     // An image counts as used when it is seen for the first time.
-    upkeep.look().await;
-    upkeep.sweep_again();
-    upkeep.look().await;
+    manager.synchronize().await;
+    manager.sweep_again();
+    manager.synchronize().await;
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl CertificateRequests {
         let slot = (want.uid.clone(), need.clone());
         let request = match self.take(&slot) {
             Some(request) => request,
-            None => ask(servers, want, need).await?,
+            None => create_request(servers, want, need).await?,
         };
         let until = Instant::now() + WAIT;
         loop {
@@ -108,7 +108,7 @@ impl CertificateRequests {
 }
 
 /// Creates the request of a pod.
-async fn ask(
+async fn create_request(
     servers: &Servers,
     want: &Assignment,
     need: &CertificateNeed,

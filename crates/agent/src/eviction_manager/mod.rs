@@ -3,8 +3,8 @@
 //! `agent_core::node_status::eviction` and `agent_core::node_status::image_gc`.
 //!
 //! In: the node's pods and the machine's counts. Out: evictions for the driver of pods, removals of
-//! images and of deleted volumes, and the node's conditions ([`Upkeep::conditions`]). Checks never
-//! overlap: each begins [`LOOK_EVERY`] after the end of the previous check.
+//! images and of deleted volumes, and the node's conditions ([`EvictionManager::conditions`]).
+//! Checks never overlap: each begins [`CHECK_EVERY`] after the end of the previous check.
 
 mod images;
 mod measure;
@@ -44,7 +44,7 @@ use super::{
 };
 
 /// The time between two checks (the kubelet's own period).
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// The time between two checks of the images while the disk has enough space (the kubelet's own
 /// period).
 const SWEEP_EVERY: Duration = Duration::from_secs(5 * 60);
@@ -66,7 +66,7 @@ pub struct Rules {
 pub type Conditions = BTreeSet<Condition>;
 
 /// The loop that checks the node's free memory, disk space and process ids.
-pub struct Upkeep<E> {
+pub struct EvictionManager<E> {
     rules: Rules,
     gauge: Gauge<E>,
     images: Images<E>,
@@ -80,7 +80,7 @@ pub struct Upkeep<E> {
     supplies: watch::Sender<BTreeMap<Signal, Supply>>,
 }
 
-impl<E: ContainerEngine> Upkeep<E> {
+impl<E: ContainerEngine> EvictionManager<E> {
     /// A loop for the node whose agent has its files in `dir`.
     pub fn new(rules: Rules, dir: PathBuf, pods: PodsHandle<E>) -> Self {
         let runtime = pods.runtime().clone();
@@ -119,8 +119,8 @@ impl<E: ContainerEngine> Upkeep<E> {
         tasks.spawn(async move {
             let run = async {
                 loop {
-                    sleep(LOOK_EVERY).await;
-                    self.look().await;
+                    sleep(CHECK_EVERY).await;
+                    self.synchronize().await;
                 }
             };
             tokio::select! {
@@ -136,7 +136,7 @@ impl<E: ContainerEngine> Upkeep<E> {
     }
 
     /// Checks the node once; removes images, empties the trash and evicts pods if necessary.
-    pub async fn look(&mut self) {
+    pub async fn synchronize(&mut self) {
         let Ok(described) = self.pods.described().await else { return };
         let pods = described.iter().filter_map(|pod| model::read(pod).ok());
         let pods: Vec<Pod> = pods.filter(is_active).collect();
@@ -150,7 +150,7 @@ impl<E: ContainerEngine> Upkeep<E> {
             shortage = self.measure().await.1;
         }
         self.volumes_changed.notify_one();
-        self.hold_to_limits(&pods).await;
+        self.enforce_storage_limits(&pods).await;
         if let Some(shortage) = shortage {
             self.evict_one(&pods, &shortage).await;
         }
@@ -217,7 +217,7 @@ impl<E: ContainerEngine> Upkeep<E> {
     }
 
     /// Evicts pods that use more disk space than their limits allow.
-    async fn hold_to_limits(&self, pods: &[Pod]) {
+    async fn enforce_storage_limits(&self, pods: &[Pod]) {
         for pod in pods.iter().filter(|pod| eviction::has_storage_limits(pod)) {
             let used = self.gauge.storage(pod).await;
             if let Some(message) = eviction::storage_excess(pod, &used) {
@@ -273,7 +273,7 @@ fn running(pod: &Pod) -> Vec<Running> {
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
     let (namespace, name, uid) = (text(&meta.namespace), text(&meta.name), text(&meta.uid));
     let status = pod.status.iter();
-    status.flat_map(|status| Running::of((&namespace, &name, &uid), status)).collect()
+    status.flat_map(|status| Running::of(&namespace, &name, &uid, status)).collect()
 }
 
 /// The images that a pod names.

@@ -1,4 +1,4 @@
-//! The bridge of the pods, and the cables of the pods.
+//! The bridge of the pods, and their veth pairs.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -7,7 +7,7 @@ use model::Cidr;
 use super::{
     super::network::{
         Network, ensure_host,
-        veth::{Cable, connect, disconnect},
+        veth::{VethConfig, connect, disconnect},
     },
     lab::{Lab, inside, may_run, network, serve},
     paths::send_much,
@@ -26,13 +26,13 @@ async fn a_pod_stays_connected_until_it_ends() {
     let (node, network) = (lab.netns("node"), Network { ipv6: Some(ipv6), ..network() });
     let sandbox = lab.sandbox("node");
     let port_range = ("net.ipv4.ip_local_port_range".to_owned(), "2000\t3000".to_owned());
-    let cable = || Cable {
+    let veth_config = || VethConfig {
         process: sandbox.process(),
         ip: POD,
         ip6: Some(ipv6.embed(POD)),
         sysctls: [port_range.clone(), ("kernel.shmmni".to_owned(), "1".to_owned())].into(),
     };
-    connect(&node, &network, 1400, cable()).await.unwrap();
+    connect(&node, &network, 1400, veth_config()).await.unwrap();
     serve(&sandbox.netns(), "pod", 8080);
     assert_eq!(lab.calls("p1", (POD, 8080)), ["pod called by 10.244.1.5"]);
     let settings = inside(&sandbox.netns(), || {
@@ -61,7 +61,7 @@ async fn a_pod_stays_connected_until_it_ends() {
     }
 
     // An agent that was killed while it connected a pod does it again.
-    connect(&node, &network, 1400, cable()).await.unwrap();
+    connect(&node, &network, 1400, veth_config()).await.unwrap();
     assert_eq!(lab.calls("node", (POD, 8080)), ["pod called by 10.244.1.1"]);
 
     // The server keeps the namespace, as a connection into the pod does.

@@ -12,7 +12,7 @@ use super::{
         network::{
             Network,
             proxy::{Config, Proxy, ProxyInput},
-            veth::{Cable, connect},
+            veth::{VethConfig, connect},
         },
         runtime::{
             docker::DockerRuntime,
@@ -144,8 +144,9 @@ async fn pods_reach_pods_and_services_on_other_nodes() {
             }
             _ => {
                 let sandbox = Sandbox::start(&cluster.netns(number));
-                let cable = Cable { process: sandbox.process(), ip, ip6: None, sysctls: [].into() };
-                connect(&netns, &network, 1500, cable).await.unwrap();
+                let veth_config =
+                    VethConfig { process: sandbox.process(), ip, ip6: None, sysctls: [].into() };
+                connect(&netns, &network, 1500, veth_config).await.unwrap();
                 let pod = sandbox.netns();
                 sandboxes.push(sandbox);
                 pod

@@ -1,9 +1,9 @@
 //! Connects the network namespace of a pod to the bridge.
 //!
-//! A pair of interfaces is the cable: `eth0` in the pod, and a port on the bridge whose name
-//! follows from the pod's address. The kernel removes both with the pod's namespace, which a
-//! connection into the pod may keep longer than the pod lives. The port is switched on last, so a
-//! port that is on belongs to a pod that is connected.
+//! Each pod has a veth pair: `eth0` in the pod, and a bridge port whose name is derived from the
+//! pod's address. The kernel removes both with the pod's namespace, which a connection into the pod
+//! may keep alive after the pod has ended. The port is set up last, so a port that is up belongs to
+//! a connected pod.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,8 +25,8 @@ use crate::command::{CommandError, Netns, blocking, run};
 /// Longest time that the sandbox needs for its own network namespace after Docker has started it.
 const UNSHARE: Duration = Duration::from_secs(10);
 
-/// The time between two looks at the sandbox's namespace.
-const LOOK: Duration = Duration::from_millis(1);
+/// The time between two checks of the sandbox's namespace.
+const POLL: Duration = Duration::from_millis(1);
 
 /// The settings that Docker makes for containers on a bridge: programs without privileges may open
 /// every port and send pings.
@@ -45,7 +45,7 @@ const WITH_IPV6: [(&str, &str); 3] = [
 
 /// The network of one pod.
 #[derive(Clone, Debug)]
-pub(crate) struct Cable {
+pub(crate) struct VethConfig {
     /// The process of the pod's sandbox.
     pub(crate) process: i64,
     /// The pod's address.
@@ -84,14 +84,14 @@ pub(crate) fn port(pod: Ipv4Addr) -> String {
 }
 
 /// Connects a pod to the bridge, after its sandbox has made its network namespace. `host` is the
-/// namespace of the bridge. A cable of the same address from before is removed.
+/// namespace of the bridge. An older veth pair for the same address is removed.
 pub(crate) async fn connect(
     host: &Netns,
     network: &Network,
     mtu: u32,
-    cable: Cable,
+    veth_config: VethConfig,
 ) -> Result<(), Error> {
-    let Cable { process, ip, ip6, sysctls } = cable;
+    let VethConfig { process, ip, ip6, sysctls } = veth_config;
     let inner = Netns::at(own_namespace(process).await?);
     let has_ipv6 = ip6.is_some();
     blocking(&inner, "sysctl", DEADLINE, move || set(&sysctls, has_ipv6)).await??;
@@ -129,7 +129,7 @@ pub(crate) async fn connect(
     Ok(())
 }
 
-/// Removes the cable of the pod with this address, if it still exists.
+/// Removes the veth pair of the pod with this address, if it still exists.
 pub(crate) async fn disconnect(host: &Netns, ip: Ipv4Addr) -> Result<(), Error> {
     match run(host, "ip", &["link", "del", "dev", &bridge::port(ip)], "", DEADLINE).await {
         Err(CommandError::Failed { stderr, .. }) if stderr.contains("Cannot find device") => Ok(()),
@@ -151,7 +151,7 @@ async fn own_namespace(process: i64) -> Result<PathBuf, Error> {
         if Instant::now() >= until {
             return Err(Error::NoNamespace);
         }
-        sleep(LOOK).await;
+        sleep(POLL).await;
     }
 }
 

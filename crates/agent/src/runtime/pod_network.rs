@@ -15,7 +15,7 @@ use crate::{
     error::chain,
     network::{
         self, Network,
-        veth::{self, Cable},
+        veth::{self, VethConfig},
     },
 };
 
@@ -67,9 +67,10 @@ impl PodNetwork {
     ) -> Result<(), Error> {
         let Some(ip) = bridge_address(sandbox) else { return Ok(()) };
         let ip6 = sandbox.labels.get(labels::IP6).and_then(|ip| ip.parse().ok());
-        let cable = Cable { process: sandbox.pid, ip, ip6, sysctls: want.sandbox.sysctls.clone() };
+        let veth_config =
+            VethConfig { process: sandbox.pid, ip, ip6, sysctls: want.sandbox.sysctls.clone() };
         let (network, mtu) = self.current()?;
-        let connected = veth::connect(&Netns::own(), &network, mtu, cable).await;
+        let connected = veth::connect(&Netns::own(), &network, mtu, veth_config).await;
         connected.map_err(|e| Error::Refused(chain(&e)))
     }
 

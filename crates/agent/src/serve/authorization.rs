@@ -68,7 +68,7 @@ impl Readers {
         if let Some(known) = self.known(&key) {
             return known;
         }
-        let answer = self.ask(token, peer, part).await;
+        let answer = self.review(token, peer, part).await;
         let permission =
             answer.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -86,7 +86,7 @@ impl Readers {
         (at.elapsed() < kept).then(|| permission.clone())
     }
 
-    async fn ask(
+    async fn review(
         &self,
         token: Option<&str>,
         peer: Option<&Identity>,

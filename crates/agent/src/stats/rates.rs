@@ -35,12 +35,12 @@ pub struct Rates {
 
 /// The last sample, and the usage since the sample before.
 struct Last {
-    look: Look,
+    sample: Sample,
     answer: Option<NodeUsage>,
 }
 
 /// The counts at one moment.
-struct Look {
+struct Sample {
     at: Instant,
     node: Counts,
     containers: Vec<Usage>,
@@ -76,33 +76,33 @@ impl Rates {
     /// The present usage. A caller that comes during a measurement gets its result.
     pub async fn measure(&self) -> NodeUsage {
         let mut last = self.last.lock().await;
-        let answered = last.as_ref().filter(|last| last.look.at.elapsed() < KEPT);
+        let answered = last.as_ref().filter(|last| last.sample.at.elapsed() < KEPT);
         if let Some(answer) = answered.and_then(|last| last.answer.clone()) {
             return answer;
         }
-        let before = last.take().map(|last| last.look);
-        let before = match before.filter(|look| look.at.elapsed() < WINDOW_MAX) {
-            Some(look) => look,
-            None => self.look().await,
+        let before = last.take().map(|last| last.sample);
+        let before = match before.filter(|sample| sample.at.elapsed() < WINDOW_MAX) {
+            Some(sample) => sample,
+            None => self.sample().await,
         };
         sleep(WINDOW_MIN.saturating_sub(before.at.elapsed())).await;
-        let look = self.look().await;
-        let answer = between(&before, &look);
-        *last = Some(Last { look, answer: Some(answer.clone()) });
+        let sample = self.sample().await;
+        let answer = between(&before, &sample);
+        *last = Some(Last { sample, answer: Some(answer.clone()) });
         answer
     }
 
-    async fn look(&self) -> Look {
+    async fn sample(&self) -> Sample {
         let containers = match &self.vitals {
             Some(vitals) => vitals.measure().await,
             None => Vec::new(),
         };
-        Look { at: Instant::now(), node: Counts::now(), containers }
+        Sample { at: Instant::now(), node: Counts::now(), containers }
     }
 }
 
 /// The usage between two samples. A container that is missing in one of them is left out.
-fn between(before: &Look, after: &Look) -> NodeUsage {
+fn between(before: &Sample, after: &Sample) -> NodeUsage {
     let window = after.at.duration_since(before.at);
     let amount = |from: f64, to: f64, memory_bytes: u64| {
         let nano = (to - from).max(0.0) / window.as_secs_f64().max(f64::EPSILON) * 1e9;
@@ -164,20 +164,20 @@ mod tests {
     #[test]
     fn cpu_is_counted_between_two_looks() {
         let at = Instant::now();
-        let look = |seconds: u64, cpu_seconds, containers| Look {
+        let sample = |seconds: u64, cpu_seconds, containers| Sample {
             at: at + Duration::from_secs(seconds),
             node: Counts { cpu_seconds, memory_bytes: 4096 },
             containers,
         };
-        let before = look(0, 10.0, vec![usage("a", 1.0), usage("gone", 1.0)]);
-        let after = look(4, 12.0, vec![usage("a", 1.5), usage("new", 9.0)]);
+        let before = sample(0, 10.0, vec![usage("a", 1.0), usage("gone", 1.0)]);
+        let after = sample(4, 12.0, vec![usage("a", 1.5), usage("new", 9.0)]);
         let rates = between(&before, &after);
         assert_eq!((rates.window_ms, rates.node.cpu_nano), (4000, 500_000_000));
         let containers: Vec<_> =
             rates.containers.iter().map(|c| (c.container.as_str(), c.amount.cpu_nano)).collect();
         assert_eq!(containers, [("c-a", 125_000_000)]);
         // A counter that starts again at zero does not give a negative usage.
-        let again = look(5, 1.0, vec![usage("a", 0.0)]);
+        let again = sample(5, 1.0, vec![usage("a", 0.0)]);
         assert_eq!(between(&after, &again).node.cpu_nano, 0);
     }
 

@@ -29,11 +29,14 @@ pub fn summary(node: &NodeFacts, rates: &NodeUsage, counts: &[Usage]) -> Value {
     of_node["nodeName"] = node.name.as_str().into();
     of_node["memory"]["availableBytes"] =
         memory_bytes.saturating_sub(rates.node.memory_bytes).into();
-    let pods: Vec<Value> = pods.into_iter().map(|(key, parts)| pod(at, key, &parts)).collect();
+    let pods: Vec<Value> = pods
+        .into_iter()
+        .map(|((namespace, name), parts)| pod(at, namespace, name, &parts))
+        .collect();
     json!({ "node": of_node, "pods": pods })
 }
 
-fn pod(at: Timestamp, (namespace, name): (&str, &str), parts: &[(&Usage, Use)]) -> Value {
+fn pod(at: Timestamp, namespace: &str, name: &str, parts: &[(&Usage, Use)]) -> Value {
     let containers = parts.iter().map(|(usage, rate)| {
         let mut value = cpu_and_memory(at, *rate, Some(usage.cpu_seconds));
         value["name"] = usage.of.container.as_str().into();

@@ -60,7 +60,9 @@ pub struct Running {
 impl Running {
     /// The running containers of a pod, by its status.
     pub(crate) fn of<'a>(
-        (namespace, pod, uid): (&'a str, &'a str, &'a str),
+        namespace: &'a str,
+        pod: &'a str,
+        uid: &'a str,
         status: &'a PodStatus,
     ) -> impl Iterator<Item = Self> + 'a {
         let statuses = status.container_statuses.iter().flatten();

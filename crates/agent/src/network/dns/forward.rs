@@ -150,7 +150,7 @@ impl Forwarder {
         };
         let (this, key, resolvers) = (self.clone(), lookup.clone(), resolvers.to_vec());
         let task = tokio::spawn(async move {
-            let answer = this.ask_in_turn(&key, resolvers).await;
+            let answer = this.query_sequentially(&key, resolvers).await;
             let packed = answer.and_then(|answer| pack(answer, key.kind().into()));
             let now = this.now();
             let mut memory = this.memory();
@@ -165,7 +165,7 @@ impl Forwarder {
         running
     }
 
-    async fn ask_in_turn(
+    async fn query_sequentially(
         self: &Arc<Self>,
         lookup: &Lookup,
         resolvers: Vec<SocketAddr>,
@@ -173,7 +173,7 @@ impl Forwarder {
         let order = self.memory().silent.rounds(&resolvers, self.now());
         let mut is_refused = false;
         for round in order.rounds {
-            match self.ask_together(lookup, round).await {
+            match self.query_concurrently(lookup, round).await {
                 Round::Answer(answer) => return Some(answer),
                 Round::Refusal => is_refused = true,
                 Round::Silence => {}
@@ -182,7 +182,7 @@ impl Forwarder {
         if is_refused {
             return None;
         }
-        match self.ask_together(lookup, order.last).await {
+        match self.query_concurrently(lookup, order.last).await {
             Round::Answer(answer) => Some(answer),
             Round::Refusal | Round::Silence => None,
         }
@@ -190,9 +190,13 @@ impl Forwarder {
 
     /// Asks several resolvers and takes the first answer. The others are still heard, because they
     /// may have been silent before.
-    async fn ask_together(self: &Arc<Self>, lookup: &Lookup, resolvers: Vec<SocketAddr>) -> Round {
-        let ask = |resolver| tokio::spawn(self.clone().ask(resolver, lookup.clone()));
-        let mut questions: FuturesUnordered<_> = resolvers.into_iter().map(ask).collect();
+    async fn query_concurrently(
+        self: &Arc<Self>,
+        lookup: &Lookup,
+        resolvers: Vec<SocketAddr>,
+    ) -> Round {
+        let query = |resolver| tokio::spawn(self.clone().query(resolver, lookup.clone()));
+        let mut questions: FuturesUnordered<_> = resolvers.into_iter().map(query).collect();
         let mut result = Round::Silence;
         while let Some(ended) = questions.next().await {
             match ended.unwrap_or(Round::Silence) {
@@ -204,8 +208,8 @@ impl Forwarder {
         result
     }
 
-    async fn ask(self: Arc<Self>, resolver: SocketAddr, lookup: Lookup) -> Round {
-        let answer = timeout(self.deadline, resolver::ask(resolver, &lookup)).await;
+    async fn query(self: Arc<Self>, resolver: SocketAddr, lookup: Lookup) -> Round {
+        let answer = timeout(self.deadline, resolver::query(resolver, &lookup)).await;
         let result = match answer {
             Ok(Ok(answer)) => match answer.metadata.response_code {
                 ResponseCode::NoError | ResponseCode::NXDomain => Round::Answer(answer),

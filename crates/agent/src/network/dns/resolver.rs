@@ -36,22 +36,22 @@ pub(super) fn edns() -> Edns {
 
 /// Asks over UDP, and over TCP when the answer was cut. Each question has a new id and port, so
 /// that an answer is hard to forge.
-pub(super) async fn ask(resolver: SocketAddr, lookup: &Lookup) -> io::Result<Message> {
+pub(super) async fn query(resolver: SocketAddr, lookup: &Lookup) -> io::Result<Message> {
     let name = Name::from_ascii(format!("{}.", lookup.name())).map_err(io::Error::other)?;
     let mut question = Message::new(rand::random(), MessageType::Query, OpCode::Query);
     question.metadata.recursion_desired = true;
     question.add_query(Query::query(name, lookup.kind().into()));
     question.set_edns(edns());
-    let mut answer = ask_udp(resolver, &question).await?;
+    let mut answer = query_udp(resolver, &question).await?;
     if answer.metadata.response_code == ResponseCode::FormErr {
         // An old resolver, which does not know EDNS (RFC 6891, section 7).
         question.edns = None;
-        answer = ask_udp(resolver, &question).await?;
+        answer = query_udp(resolver, &question).await?;
     }
     if !answer.metadata.truncation {
         return Ok(answer);
     }
-    match timeout(TCP_DEADLINE, ask_tcp(resolver, &question)).await {
+    match timeout(TCP_DEADLINE, query_tcp(resolver, &question)).await {
         Ok(Ok(complete)) => Ok(complete),
         Ok(Err(cause)) => {
             tracing::debug!("ask {resolver} over TCP: {cause}");
@@ -61,7 +61,7 @@ pub(super) async fn ask(resolver: SocketAddr, lookup: &Lookup) -> io::Result<Mes
     }
 }
 
-async fn ask_udp(resolver: SocketAddr, question: &Message) -> io::Result<Message> {
+async fn query_udp(resolver: SocketAddr, question: &Message) -> io::Result<Message> {
     let any: SocketAddr = match resolver {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
@@ -79,7 +79,7 @@ async fn ask_udp(resolver: SocketAddr, question: &Message) -> io::Result<Message
     }
 }
 
-async fn ask_tcp(resolver: SocketAddr, question: &Message) -> io::Result<Message> {
+async fn query_tcp(resolver: SocketAddr, question: &Message) -> io::Result<Message> {
     let mut stream = TcpStream::connect(resolver).await?;
     let bytes = question.to_vec().map_err(io::Error::other)?;
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;

@@ -54,7 +54,7 @@ pub(super) async fn apply(
         for message in messages {
             let mut message = GenlMessage::from_payload(message);
             message.set_resolved_family_id(family);
-            ask(&socket, message, NLM_F_ACK)?;
+            request(&socket, message, NLM_F_ACK)?;
         }
         Ok(())
     };
@@ -113,7 +113,7 @@ fn allowed(range: &Cidr<IpAddr>) -> WireguardAllowedIp {
 fn family(socket: &Socket, name: &str) -> io::Result<u16> {
     let nlas = vec![GenlCtrlAttrs::FamilyName(name.to_owned())];
     let question = GenlMessage::from_payload(GenlCtrl { cmd: GenlCtrlCmd::GetFamily, nlas });
-    let answer = ask(socket, question, 0)?;
+    let answer = request(socket, question, 0)?;
     let id = answer.iter().flat_map(|answer| &answer.payload.nlas).find_map(|nla| match nla {
         GenlCtrlAttrs::FamilyId(id) => Some(*id),
         _ => None,
@@ -122,7 +122,7 @@ fn family(socket: &Socket, name: &str) -> io::Result<u16> {
 }
 
 /// Sends a message and reads its answer; an acknowledgement has no content.
-fn ask<F>(
+fn request<F>(
     socket: &Socket,
     message: GenlMessage<F>,
     flags: u16,

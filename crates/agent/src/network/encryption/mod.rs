@@ -186,7 +186,7 @@ impl Encryption {
                 // An earlier run of the agent made it, and packets take it.
                 self.devices.insert(slot, Device::new(Engine::Kernel));
             } else if !self.devices.contains_key(&slot) || present.is_none() {
-                let engine = self.make(slot, (node, pods), mtu).await?;
+                let engine = self.make(slot, node, pods, mtu).await?;
                 synced.made = true;
                 let link = &below.ifname;
                 synced.changes.push(format!("made {name} on {link}: {engine} encrypts packets"));
@@ -218,7 +218,8 @@ impl Encryption {
     async fn make(
         &mut self,
         slot: Slot,
-        (node, pods): (IpAddr, Cidr),
+        node: IpAddr,
+        pods: Cidr,
         mtu: u32,
     ) -> Result<&'static str, Error> {
         let name = device(slot);
@@ -229,8 +230,8 @@ impl Encryption {
         let engine = if kernel::make(&self.netns, name).await? {
             Engine::Kernel
         } else {
-            let (at, mtu) = ((node, slot.port()), u16::try_from(mtu).unwrap_or(u16::MAX));
-            Engine::Process(Process::start(&self.netns, name, at, mtu).await?)
+            let mtu = u16::try_from(mtu).unwrap_or(u16::MAX);
+            Engine::Process(Process::start(&self.netns, name, node, slot.port(), mtu).await?)
         };
         let batch =
             format!("address add {}/32 dev {name}\nlink set {name} mtu {mtu} up\n", pods.base());

@@ -46,7 +46,8 @@ impl Process {
     pub(super) async fn start(
         netns: &Netns,
         name: &str,
-        (address, port): (IpAddr, u16),
+        address: IpAddr,
+        port: u16,
         mtu: u16,
     ) -> Result<Self, Error> {
         let (runtime, name) = (Handle::current(), name.to_owned());

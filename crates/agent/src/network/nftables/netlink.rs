@@ -102,7 +102,8 @@ fn lists(
     mut elements: impl Iterator<Item = (Vec<u8>, Data)>,
 ) -> impl Iterator<Item = SetElementMessage> {
     std::iter::from_fn(move || {
-        let some: Vec<_> = elements.by_ref().take(ELEMENTS_MAX).map(element).collect();
+        let some: Vec<_> =
+            elements.by_ref().take(ELEMENTS_MAX).map(|(key, data)| element(key, data)).collect();
         let table = SetElementList::Table(TABLE_NAME.to_owned());
         let set = SetElementList::Set(name.to_owned());
         (!some.is_empty()).then(|| SetElementMessage {
@@ -111,7 +112,7 @@ fn lists(
     })
 }
 
-fn element((key, data): (Vec<u8>, Data)) -> ListAttribute<SetElementAttribute> {
+fn element(key: Vec<u8>, data: Data) -> ListAttribute<SetElementAttribute> {
     let code = VerdictAttribute::Code;
     let data = match data {
         Data::None => None,

@@ -331,7 +331,7 @@ impl Loop {
     /// made stale, the routes and the names. When one part fails, the others are still programmed.
     async fn program(&mut self) {
         let Some(desired) = self.wanted.borrow_and_update().clone() else { return };
-        let mut report = self.report_anew();
+        let mut report = self.fresh_report();
         let nodes = || desired.objects.views::<Node>();
         let before = self.services.clone();
         self.services.follow(&desired.objects);
@@ -555,7 +555,7 @@ impl Loop {
             }
         }
         changes.extend(repaired.iter().cloned());
-        let mut report = Report { changes, problems, repaired, ..self.report_anew() };
+        let mut report = Report { changes, problems, repaired, ..self.fresh_report() };
         match conntrack::limit_if_full(&self.config.netns).await {
             Ok(limit) => report.reach.connections_max = limit,
             Err(cause) => report.problems.push(chain(&cause)),
@@ -603,7 +603,7 @@ impl Loop {
     }
 
     /// A report without news.
-    fn report_anew(&self) -> Report {
+    fn fresh_report(&self) -> Report {
         let before = self.tell.borrow();
         let Report { programmed, keyring, is_stopping, .. } = *before;
         Report {

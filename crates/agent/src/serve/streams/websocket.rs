@@ -37,8 +37,8 @@ pub(super) async fn command<E: StreamService>(
     let (mut sink, mut source) = socket.split();
     let (client, Ends { stdin, sizes, mut out }) = command::client();
     let activity = Activity::default();
-    let hearing = hear(&mut source, Commands::new(packing), stdin, sizes, &activity);
-    let telling = async {
+    let receiving = receive_input(&mut source, Commands::new(packing), stdin, sizes, &activity);
+    let sending = async {
         while let Some(out) = out.recv().await {
             activity.touch();
             let message = match out {
@@ -51,15 +51,15 @@ pub(super) async fn command<E: StreamService>(
         }
     };
     tokio::select! {
-        _ = async { tokio::join!(command::run(engine, job, client), telling) } => {}
-        () = hearing => {}
+        _ = async { tokio::join!(command::run(engine, job, client), sending) } => {}
+        () = receiving => {}
         () = activity.idle() => {}
     }
     close(sink, source).await;
 }
 
 /// Reads the client's messages until the client disconnects.
-async fn hear(
+async fn receive_input(
     source: &mut SplitStream<WebSocket>,
     mut commands: Commands,
     stdin: mpsc::Sender<Bytes>,
@@ -147,14 +147,14 @@ pub(super) async fn forward<E: ContainerEngine>(
         tasks.spawn(async move { one.carry(first, &runtime, &target, bytes).await });
     }
     drop(messages);
-    let telling = async {
+    let sending = async {
         while let Some(message) = to_send.recv().await {
             if sink.send(packed(packing, message)).await.is_err() {
                 return;
             }
         }
     };
-    let hearing = async {
+    let receiving = async {
         while let Some(message) = next(&mut source).await {
             activity.touch();
             match channels.receive(&message) {
@@ -165,8 +165,8 @@ pub(super) async fn forward<E: ContainerEngine>(
         }
     };
     tokio::select! {
-        () = telling => {}
-        () = hearing => {}
+        () = sending => {}
+        () = receiving => {}
         () = activity.idle() => {}
     }
     drop(tasks);
