@@ -31,14 +31,14 @@ impl Pods {
         }
         new.sort();
         for (_, uid) in new {
-            let admitted = self.judge(&uid);
+            let admitted = self.check_admission(&uid);
             let Some(pod) = self.pods.get_mut(&uid) else { continue };
             pod.is_checked = true;
             let leaving = match admitted {
                 Ok(leaving) => leaving,
                 Err(refusal) => {
                     pod.status = pod.view().map(|object| refusal.status(object, now));
-                    self.tell(&uid, true, &refusal.reason, refusal.message, now, out);
+                    self.record_event(&uid, true, &refusal.reason, refusal.message, now, out);
                     continue;
                 }
             };
@@ -52,7 +52,7 @@ impl Pods {
 
     /// The uids of the pods that make way for a new one, or the reason why the node does not run
     /// it.
-    fn judge(&self, uid: &str) -> Result<Vec<String>, Refusal> {
+    fn check_admission(&self, uid: &str) -> Result<Vec<String>, Refusal> {
         let is_other =
             |pod: &&Pod| pod.is_checked && !pod.gone && !pod.has_ended() && pod.eviction.is_none();
         let others: Vec<&CorePod> =

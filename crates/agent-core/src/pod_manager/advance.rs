@@ -73,7 +73,7 @@ impl Pods {
             self.probe(uid, &want, now, out);
             return;
         }
-        self.tell_status(uid, &want, now, out);
+        self.report_status(uid, &want, now, out);
         if self.connected && !elder {
             self.take_steps(uid, &want, now, out);
         }
@@ -127,7 +127,13 @@ impl Pods {
     }
 
     /// Computes the status, reports it if it changed, and records events for the changes.
-    fn tell_status(&mut self, uid: &str, want: &Assignment, now: Timestamp, out: &mut Vec<Effect>) {
+    fn report_status(
+        &mut self,
+        uid: &str,
+        want: &Assignment,
+        now: Timestamp,
+        out: &mut Vec<Effect>,
+    ) {
         let Some(pod) = self.pods.get(uid) else { return };
         if want.object.is_none() {
             return;
@@ -184,13 +190,13 @@ impl Pods {
         // These events come before the status, so that a controller that sees a pod end also has
         // the reason.
         for (reason, message) in events {
-            self.tell(uid, true, reason, message, now, out);
+            self.record_event(uid, true, reason, message, now, out);
         }
         let Some(pod) = self.pods.get_mut(uid) else { return };
         let before = pod.status.replace(new.clone()).and_then(|status| status.reason);
         if new.reason.as_deref() == Some(EXCEEDED) && before != new.reason {
             let message = new.message.clone().unwrap_or_default();
-            self.tell(uid, false, EXCEEDED, message, now, out);
+            self.record_event(uid, false, EXCEEDED, message, now, out);
         }
         let Some(pod) = self.pods.get_mut(uid) else { return };
         if pod.reported.as_ref() != Some(&new) {
@@ -231,18 +237,25 @@ impl Pods {
                 }
                 Step::FindImage { image } => {
                     self.mark_busy(&image);
-                    out.push(Effect::look_for(image));
+                    out.push(Effect::find_image(image));
                 }
                 Step::PullImage { image, container, attempt } => {
                     self.mark_busy(&image);
-                    self.tell(uid, false, "Pulling", format!("Pulling image {image:?}"), now, out);
+                    self.record_event(
+                        uid,
+                        false,
+                        "Pulling",
+                        format!("Pulling image {image:?}"),
+                        now,
+                        out,
+                    );
                     let pull = Some((uid.to_owned(), container, attempt));
                     let logins = registry::for_image(&want.logins, &image);
                     out.push(Effect::Image { image, pull, logins });
                 }
                 Step::Stop { name, id, grace, why } => {
                     self.stop(uid, want, &name, id, grace, now, out);
-                    self.tell(uid, false, "Killing", why, now, out);
+                    self.record_event(uid, false, "Killing", why, now, out);
                 }
                 Step::StartSandbox { id } if self.shares_address(uid) => {
                     return self.perform(uid, want, Step::RemoveSandbox { id }, now, out);
@@ -318,7 +331,7 @@ impl Pods {
                 let Some(free) = self.free_address() else {
                     let text = "Failed to create pod sandbox: no address is free in the node's \
                                 pod range";
-                    self.tell(uid, true, "FailedCreatePodSandBox", text.into(), now, out);
+                    self.record_event(uid, true, "FailedCreatePodSandBox", text.into(), now, out);
                     self.wake_at(uid, Some(now + RETRY_MAX));
                     return;
                 };
@@ -363,7 +376,7 @@ impl Pods {
         let pod_ip = pod.address(want);
         if let Some(image) = already {
             let text = format!("Container image {image:?} already present on machine");
-            self.tell(uid, false, "Pulled", text, now, out);
+            self.record_event(uid, false, "Pulled", text, now, out);
         }
         let want = want.clone();
         out.push(Effect::Do { want, step: Some(step), ip, make, post_start, pod_ip });
@@ -449,7 +462,7 @@ impl Pods {
         }
     }
 
-    pub(super) fn tell(
+    pub(super) fn record_event(
         &mut self,
         uid: &str,
         warning: bool,

@@ -209,12 +209,12 @@ pub enum Effect {
 
 impl Effect {
     /// Searches for an image without pulling it.
-    pub(super) fn look_for(image: String) -> Self {
+    pub(super) fn find_image(image: String) -> Self {
         Self::Image { image, pull: None, logins: vec![] }
     }
 
     /// Reads the state of a pod without a step.
-    pub(super) fn look(want: Arc<Assignment>) -> Self {
+    pub(super) fn inspect_pod(want: Arc<Assignment>) -> Self {
         Self::Do { want, step: None, ip: None, make: None, post_start: None, pod_ip: None }
     }
 }

@@ -170,7 +170,7 @@ impl Pods {
             }
             Event::Stopped { uid, id, hook, result } => {
                 if let Some(message) = hook {
-                    self.tell(&uid, true, "FailedPreStopHook", message, now, &mut out);
+                    self.record_event(&uid, true, "FailedPreStopHook", message, now, &mut out);
                 }
                 if let Err(Error::Unreachable(_)) = result {
                     // The container may not have got the signal, so it gets another one, with its
@@ -268,7 +268,7 @@ impl Pods {
         };
         let Some(pod) = self.pods.get_mut(uid).filter(may_leave) else { return };
         pod.eviction = Some(eviction.clone());
-        self.tell(uid, true, &eviction.reason, eviction.message, now, out);
+        self.record_event(uid, true, &eviction.reason, eviction.message, now, out);
         self.advance(uid, now, out);
     }
 
@@ -325,7 +325,7 @@ impl Pods {
         // An image that was absent may exist by now. The old answer stays until the new one comes:
         // otherwise every status would change for a moment, each time the machine is listed.
         let absent = self.images.iter().filter(|(_, image)| matches!(image, Image::Absent));
-        out.extend(absent.map(|(name, _)| Effect::look_for(name.clone())));
+        out.extend(absent.map(|(name, _)| Effect::find_image(name.clone())));
         self.listed = true;
         self.connected = true;
         self.relist_at = Some(now + RELIST);
@@ -350,7 +350,7 @@ impl Pods {
             self.sequence += 1;
             pod.busy = true;
             pod.touched = self.sequence;
-            out.push(Effect::look(want));
+            out.push(Effect::inspect_pod(want));
         }
     }
 
@@ -420,27 +420,27 @@ impl Pods {
                 pod.retry = None;
                 pod.memory.failures.remove(&subject);
                 if let Some(warning) = warning {
-                    self.tell(uid, true, "HostLimits", warning, now, out);
+                    self.record_event(uid, true, "HostLimits", warning, now, out);
                 } else {
                     match step {
                         Step::Resize { name, id, limits } => {
                             pod.memory.resized.insert(id.clone(), *limits);
                             let text = format!("Pod resize completed: container {name}");
-                            self.tell(uid, false, "ResizeCompleted", text, now, out);
+                            self.record_event(uid, false, "ResizeCompleted", text, now, out);
                         }
                         Step::CreateContainer { name, .. } => {
                             let text = format!("Created container: {name}");
-                            self.tell(uid, false, "Created", text, now, out);
+                            self.record_event(uid, false, "Created", text, now, out);
                         }
                         Step::StartSandbox { .. } => {
                             if let Some(name) = created_early(&pod.found) {
                                 let text = format!("Created container: {name}");
-                                self.tell(uid, false, "Created", text, now, out);
+                                self.record_event(uid, false, "Created", text, now, out);
                             }
                         }
                         Step::StartContainer { name, .. } => {
                             let text = format!("Started container {name}");
-                            self.tell(uid, false, "Started", text, now, out);
+                            self.record_event(uid, false, "Started", text, now, out);
                         }
                         _ => {}
                     }
@@ -483,7 +483,7 @@ impl Pods {
             self.images.remove(&spec.image);
             spec.volume_images.iter().for_each(|shown| drop(self.images.remove(&shown.image)));
         }
-        self.tell(uid, true, event, text, now, out);
+        self.record_event(uid, true, event, text, now, out);
     }
 
     fn on_image(
@@ -511,13 +511,13 @@ impl Pods {
             match &state {
                 Image::Failed { message, .. } => {
                     let text = format!("Failed to pull image {image:?}: {message}");
-                    self.tell(&uid, true, "Failed", text, now, out);
-                    self.tell(&uid, true, "Failed", "Error: ErrImagePull".into(), now, out);
+                    self.record_event(&uid, true, "Failed", text, now, out);
+                    self.record_event(&uid, true, "Failed", "Error: ErrImagePull".into(), now, out);
                 }
                 _ => {
                     let took = took.as_secs_f64();
                     let text = format!("Successfully pulled image {image:?} in {took:.3}s");
-                    self.tell(&uid, false, "Pulled", text, now, out);
+                    self.record_event(&uid, false, "Pulled", text, now, out);
                     if let Some(pod) = self.pods.get_mut(&uid) {
                         pod.memory.pulled.insert((container, attempt));
                     }
@@ -559,7 +559,7 @@ impl Pods {
         if let Outcome::Failure(why) = outcome {
             let mut text = format!("{} probe failed: {why}", kind.as_str());
             text.truncate(text.floor_char_boundary(EVENT_BYTES_MAX));
-            self.tell(uid, true, "Unhealthy", text, now, out);
+            self.record_event(uid, true, "Unhealthy", text, now, out);
         }
     }
 }
