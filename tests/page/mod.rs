@@ -12,7 +12,6 @@ use std::{
 
 use self::cluster::Cluster;
 
-
 /// A workload, and a user who may only read.
 const WEB: &str = r#"
 apiVersion: apps/v1

@@ -6,7 +6,7 @@ use crate::{
     command::Netns,
     network,
     options::Options,
-    runtime::docker::DockerRuntime,
+    runtime::{PodRuntime, docker::DockerRuntime, pod_network},
     storage::{self, claim_directories::VOLUMES},
 };
 
@@ -24,11 +24,11 @@ pub enum ClaimData {
 pub async fn clean(options: &Options, data: ClaimData) -> Vec<String> {
     let mut problems = Vec::new();
     let socket = options.docker.display().to_string();
-    match DockerRuntime::connect(&socket, options.disk()).await {
-        Ok(machine) => {
-            problems.extend(machine.remove_everything().await);
-            let (docker, bridge) = (machine.docker(), &options.bridge);
-            if let Err(error) = network::remove(&docker, &Netns::own(), bridge).await {
+    match DockerRuntime::connect(&socket).await {
+        Ok(docker) => {
+            let runtime = PodRuntime::new(docker.clone(), options.disk());
+            problems.extend(runtime.remove_everything().await);
+            if let Err(error) = pod_network::remove(&docker, &Netns::own(), &options.bridge).await {
                 problems.push(format!("network {}: {error}", options.bridge));
             }
         }

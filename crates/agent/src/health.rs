@@ -43,5 +43,5 @@ impl Health {
 
 /// The running containers of a pod.
 fn running(seen: &ObservedPod) -> impl Iterator<Item = Running> {
-    Running::of((&seen.key.namespace, &seen.key.name, &seen.uid), &seen.status)
+    Running::of(&seen.key.namespace, &seen.key.name, &seen.uid, &seen.status)
 }

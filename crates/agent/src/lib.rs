@@ -11,10 +11,13 @@
 mod cleanup;
 mod clock;
 pub mod command;
+pub mod counters;
+mod error;
 pub mod eviction_manager;
 pub mod facts;
 mod failpoint;
 mod fencing;
+mod filesystem;
 mod health;
 mod main_loop;
 pub mod network;

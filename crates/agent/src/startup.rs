@@ -22,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock,
-    eviction_manager::Upkeep,
+    counters::Loads,
+    eviction_manager::EvictionManager,
     facts,
     fencing::Fencing,
     health::Health,
@@ -34,14 +35,11 @@ use crate::{
     network,
     options::Options,
     pod_workers::{self, PodsHandle},
-    runtime::docker::DockerRuntime,
+    runtime::{PodRuntime, docker::DockerRuntime, engine::ContainerService},
     serve::{self, authorization::Readers},
     session::{cache::Cache, saver::Saver, servers::Servers},
     static_pods::StaticPodFiles,
-    stats::{
-        self,
-        usage::{Loads, Vitals},
-    },
+    stats::{self, usage::Vitals},
     storage::{self, inventory::Inventory},
 };
 
@@ -140,12 +138,12 @@ impl Agent {
         let port = listener.local_addr().map_or(options.listen.port(), |a| a.port());
 
         let (servers, known_servers) = watch::channel(options.servers.clone());
-        let machine = wait_for_docker(&options, &stop).await?;
+        let docker = wait_for_docker(&options, &stop).await?;
         let api_servers = Servers::new(api_tls.clone(), known_servers.clone());
         let readers = Readers::new(api_servers.clone(), options.node.clone());
-        let machine = machine.asking(api_servers);
-        let (docker, calls, probes) = (machine.docker(), machine.calls(), machine.probes());
-        let engine = docker.version().await.ok().and_then(|v| v.version).unwrap_or_default();
+        let machine = PodRuntime::new(docker.clone(), options.disk()).with_servers(api_servers);
+        let (calls, probes) = (docker.calls(), machine.probes());
+        let engine = docker.version().await.unwrap_or_default();
         let facts = facts::find(options.node.clone(), options.address, &engine, &options.dir, port);
         let settings = Settings { node: facts.node.clone(), dns: PodDns::default(), range: None };
         let (pods, observations, pods_task) = pod_workers::start(machine, settings);
@@ -158,17 +156,17 @@ impl Agent {
         let port_states = ingress.as_ref().map(Ingress::report);
         let (dir, rules) = (options.dir.clone(), options.upkeep.clone());
         let volumes = Inventory::open(options.claims(), rules.trash);
-        let upkeep = Upkeep::new(rules, dir, pods.clone());
+        let upkeep = EvictionManager::new(rules, dir, pods.clone());
         let (conditions, volumes_changed) = (upkeep.conditions(), upkeep.volumes_changed());
         let vitals = Vitals {
-            docker: docker.clone(),
+            engine: Arc::new(docker.clone()),
             health,
             calls,
             probes,
             loads: loads.clone(),
             names: names.clone(),
             last: Arc::default(),
-            traffic: stats::traffic::Counter::new(docker.clone()),
+            traffic: stats::traffic::Counter::new(Arc::new(docker.clone())),
             machine: Arc::new(facts.clone()),
             requests: ingress.as_ref().map(Ingress::counts),
             supplies: upkeep.supplies(),
@@ -347,7 +345,7 @@ async fn wait_for_docker(
     let socket = options.docker.display().to_string();
     let mut warned = false;
     loop {
-        match DockerRuntime::connect(&socket, options.disk()).await {
+        match DockerRuntime::connect(&socket).await {
             Ok(machine) => return Ok(machine),
             Err(error) if !warned => {
                 warned = true;

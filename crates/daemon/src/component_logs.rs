@@ -20,7 +20,7 @@ use controllers::cluster::mirror_pod::LOGS_PATH;
 use futures_util::stream;
 use model::Timestamp;
 use serde::Deserialize;
-use streaming::{log::Filter, multiplex::Source};
+use streaming::{Source, log::Filter};
 use tokio::sync::watch;
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;

@@ -7,7 +7,6 @@ pub(crate) mod node_network;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use agent_core::node_manager::{Event, NodeManager};
-use bollard::Docker;
 use model::session::ToServer;
 use rustls::ClientConfig;
 use tokio::{
@@ -23,6 +22,7 @@ use crate::{
     facts,
     health::Health,
     pod_workers::Observation,
+    runtime::docker::DockerRuntime,
     session::{self, SessionEvent, cache::Cache},
     static_pods::StaticPodFiles,
 };
@@ -42,7 +42,7 @@ pub(crate) struct MainLoop {
     pub(crate) manager: NodeManager,
     pub(crate) executor: Executor,
     pub(crate) cache: Cache,
-    pub(crate) docker: Docker,
+    pub(crate) docker: DockerRuntime,
     /// `None` on a node without static pods.
     pub(crate) static_pods: Option<StaticPodFiles>,
     pub(crate) observations: mpsc::Receiver<Observation>,

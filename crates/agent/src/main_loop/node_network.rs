@@ -25,12 +25,12 @@ use tokio::sync::{mpsc, watch};
 use crate::{
     clock,
     command::Netns,
+    counters::Loads,
     network::{
         self, Network, dns, encryption,
         proxy::{self, Proxy, ProxyInput},
     },
     options::Options,
-    stats::usage::Loads,
 };
 
 /// Longest time for which new pods wait for the rules of the node's first policies.
