@@ -28,6 +28,7 @@ pub use scheduler;
 pub use report;
 
 pub use config;
+pub use gitops;
 pub use server;
 
 pub use apiserver;

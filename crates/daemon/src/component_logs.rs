@@ -232,7 +232,7 @@ mod tests {
         for (module, part) in [
             ("apiserver::resources", "kube-apiserver"),
             ("raft::node", "etcd"),
-            ("server::import", "kube-controller-manager"),
+            ("gitops::apply", "kube-controller-manager"),
             ("server::leader_tasks::controller_manager", "kube-scheduler"),
             ("agent::network::dns", "coredns"),
             ("agent::networks", ""),

@@ -2,9 +2,9 @@
 //!
 //! In: the address of a repository ([`Remote`]), commit ids, files to write. Out: tips
 //! ([`Fetched`]), files by path ([`Files`]), changed paths ([`Diff`]), facts of commits
-//! ([`Commit`]), pushed commits ([`Pushed`]). Called by `server::import` (mirror, tree),
-//! `server::export` (writeback) and the API server (hook). Every call blocks, with the time limit
-//! `within`; callers run it on a blocking thread. Only [`watch`] has a channel.
+//! ([`Commit`]), pushed commits ([`Pushed`]). Called by `gitops` (mirror, tree),
+//! `gitops::status` (writeback) and the API server (hook). Every call blocks, with
+//! the time limit `within`; callers run it on a blocking thread. Only [`watch`] has a channel.
 //!
 //! libgit2 cannot be interrupted while it waits for a server, so every byte of a server goes
 //! through `relay`, which closes the connection at the deadline or at the limit of bytes. HTTPS

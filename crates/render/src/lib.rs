@@ -1,7 +1,7 @@
 //! Renders the files of a commit into objects and problems.
 //!
 //! In: bytes by path. Out: the objects with their positions, and all problems of the commit at
-//! once. Called by `server::import` (and by `mainstay vet` and `plan`). There are two levels, so
+//! once. Called by `gitops` (and by `mainstay vet` and `plan`). There are two levels, so
 //! that an unchanged file costs nothing. The result of [`render_file`] depends only on path and
 //! bytes, so it can be cached by path and blob id; the result of [`render_kustomization`] can be
 //! cached by the paths that it requested. A [`Layout`] decides which of the two applies to a path.

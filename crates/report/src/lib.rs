@@ -6,8 +6,9 @@
 //! text of their commits, the note on a desired commit, metric samples, the steps of `mainstay
 //! why`, the lines of `mainstay history`, the drawing of `mainstay tree --svg`, the [`Overview`] of
 //! the web page, the [`PlanReport`] of `mainstay plan`, the [`RebalanceReport`] of `mainstay
-//! rebalance`, and what is open in the cluster ([`security()`]). `api`, `server::export` and `cli`
-//! call this crate. Never here: Git, the metrics registry, clocks, and a Secret's data.
+//! rebalance`, and what is open in the cluster ([`security()`]). `api`,
+//! `gitops::status` and `cli` call this crate. Never here: Git, the metrics
+//! registry, clocks, and a Secret's data.
 
 mod branches;
 mod burst;

@@ -14,17 +14,14 @@ use axum::{
     body::{Body, Bytes},
     http::{HeaderMap, Request, Response, StatusCode, Uri},
 };
-use controllers::{
-    cluster::{mirror_pod, mirror_pod::Process, rebalance::rebalance, server_node},
-    delivery::approval::approval,
-};
+use controllers::cluster::{mirror_pod, mirror_pod::Process, rebalance::rebalance, server_node};
 use futures_util::{FutureExt, future::BoxFuture};
-use git::{Message, Mirror, hook::HookMessage};
+use git::{Mirror, hook::HookMessage};
+use gitops::{Opener, PlanMode};
 use k8s_openapi::api::{
     admissionregistration::v1::WebhookClientConfig,
     core::v1::{Node, Pod},
 };
-use kinds::Commit;
 use model::{CommitId, CommitName, Key, NodeName, Object, Timestamp};
 use raft::{FSYNC_BUCKETS_SECONDS, FsyncTimes, ProposeError, ReadError};
 use report::{
@@ -38,11 +35,10 @@ use state::{Command, Outcome, View};
 use tokio::sync::watch;
 
 use super::{
-    Store, branches,
+    Store,
     certificates::keys::Keys,
-    clock, export,
+    clock,
     extension_client::ExtensionClient,
-    import,
     leader_tasks::{
         controller_manager::DriverStats,
         dispatch::Dispatch,
@@ -51,9 +47,6 @@ use super::{
     },
     notifications::NotifyStats,
     nudge::Nudge,
-    preview,
-    preview::{Look, Preview},
-    sealed::Opener,
     settings::Settings,
 };
 use crate::{
@@ -67,20 +60,17 @@ use crate::{
     webhooks::Caller,
 };
 
-/// Seconds for a push or a fetch while a person waits.
-const GIT_SECONDS_MAX: u64 = 60;
-
 /// The parts of the server that the API uses.
 pub(super) struct Backend {
     pub(super) store: Store,
     pub(super) leader_silence: LeaderSilence,
     pub(super) impaired: ImpairedServers,
-    pub(super) importer: Arc<import::Importer>,
+    pub(super) importer: Arc<gitops::SourceSync>,
     pub(super) mirror: Arc<Mirror>,
     pub(super) nudge: Nudge,
     pub(super) agents: Dispatch,
     pub(super) opener: Opener,
-    pub(super) exports: Arc<export::ExportStats>,
+    pub(super) exports: Arc<gitops::StatusWriterStats>,
     pub(super) notices: Arc<NotifyStats>,
     pub(super) drives: Arc<DriverStats>,
     pub(super) hook_secret: Option<Vec<u8>>,
@@ -154,7 +144,7 @@ impl apiserver::Backend for Backend {
     fn samples(&self) -> Vec<Sample> {
         let metrics = self.store.node().metrics();
         let count = |n: &std::sync::atomic::AtomicU64| n.load(Ordering::Relaxed) as f64;
-        let imports = &self.importer.stats;
+        let imports = self.importer.stats();
         let round = count(&self.drives.round_micros) / 1e6;
         let older_keys = self.store.node().needs_older_keys();
         let mut samples = vec![
@@ -197,7 +187,7 @@ impl apiserver::Backend for Backend {
         samples.extend(self.agents.samples());
         samples.extend(self.settings.active().issuers.samples());
         samples.extend(self.settings.samples());
-        for (kind, count) in self.importer.drift.corrected() {
+        for (kind, count) in self.importer.drift_corrections() {
             let count = count as f64;
             samples.push(Sample::new("mainstay_drift_corrections_total", &[&kind], count));
         }
@@ -252,7 +242,7 @@ impl apiserver::Backend for Backend {
     }
 
     fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        self.plan_revision(revision, merged).boxed()
+        self.importer.plan_revision(revision, merged).boxed()
     }
 
     fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
@@ -265,7 +255,7 @@ impl apiserver::Backend for Backend {
 
     fn branches(&self) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
         let head = self.store.view().head().map(|head| head.commit.clone());
-        let found = branches::branches(self.mirror.clone(), head, self.store.is_leader());
+        let found = gitops::branches(self.mirror.clone(), head, self.store.is_leader());
         async move { found.await.map_err(|e| Failure::unavailable(e.to_string())) }.boxed()
     }
 
@@ -275,7 +265,7 @@ impl apiserver::Backend for Backend {
         new: CommitId,
         pack: Bytes,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        self.look_at_pack(old, new, pack, Look::Pushed).boxed()
+        self.importer.plan_pack(old, new, pack, PlanMode::Pushed).boxed()
     }
 
     fn compare(
@@ -285,8 +275,8 @@ impl apiserver::Backend for Backend {
         pack: Bytes,
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        let look = if merged { Look::Merged } else { Look::Drafted };
-        self.look_at_pack(old, new, pack, look).boxed()
+        let look = if merged { PlanMode::Merged } else { PlanMode::Drafted };
+        self.importer.plan_pack(old, new, pack, look).boxed()
     }
 
     fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>> {
@@ -294,7 +284,7 @@ impl apiserver::Backend for Backend {
     }
 
     fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.push_promotion(revision, who).boxed()
+        self.sync_after(self.importer.promote(revision, who)).boxed()
     }
 
     fn approve(
@@ -303,7 +293,7 @@ impl apiserver::Backend for Backend {
         reason: String,
         who: Peer,
     ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.push_approval(commit, reason, who).boxed()
+        self.sync_after(self.importer.approve(commit, reason, who)).boxed()
     }
 
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
@@ -452,59 +442,10 @@ impl Backend {
         answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))?
     }
 
-    /// The plan of a commit that is not complete in the mirror: `pack` has the missing objects.
-    async fn look_at_pack(
-        &self,
-        old: Option<CommitId>,
-        new: CommitId,
-        pack: Bytes,
-        look: Look,
-    ) -> Result<PlanReport, Failure> {
-        let mirror = self.mirror.clone();
-        let take = move || {
-            if let Some(old) = old.filter(|old| !mirror.has(old).unwrap_or(false)) {
-                mirror.fetch(Duration::from_secs(GIT_SECONDS_MAX))?;
-                if !mirror.has(&old)? {
-                    return Err(git::Error::Unknown { commit: old.to_string() });
-                }
-            }
-            mirror.take_pack(&pack)
-        };
-        let taken = tokio::task::spawn_blocking(take).await;
-        taken.map_err(|e| Failure::internal(e.to_string()))?.map_err(|e| failure(&e))?;
-        self.plan_of(new, look).await
-    }
-
-    async fn plan_revision(&self, revision: String, merged: bool) -> Result<PlanReport, Failure> {
-        let commit = self.resolve(revision).await?;
-        self.plan_of(commit, if merged { Look::Merged } else { Look::Pushed }).await
-    }
-
-    async fn plan_of(&self, commit: CommitId, look: Look) -> Result<PlanReport, Failure> {
-        let view = self.store.view();
-        let seen = self.importer.preview(&commit, &view, look).await;
-        let mut plan = match seen.map_err(|e| Failure::unavailable(e.to_string()))? {
-            Preview::Contained => PlanReport::default(),
-            Preview::Conflict(files) => preview::conflict(files),
-            Preview::Plan(plan) => *plan,
-        };
-        plan.commit = Some(commit.to_string());
-        Ok(plan)
-    }
-
-    /// The commit for a person's input: a full id, an abbreviation, or a branch or tag of the
-    /// remote.
-    async fn resolve(&self, revision: String) -> Result<CommitId, Failure> {
-        let mirror = self.mirror.clone();
-        let within = Duration::from_secs(GIT_SECONDS_MAX);
-        let found = tokio::task::spawn_blocking(move || mirror.resolve(&revision, within)).await;
-        found.map_err(|e| Failure::internal(e.to_string()))?.map_err(|e| failure(&e))
-    }
-
     /// Previews or performs a rollback, on the leader.
     async fn roll_back(&self, mut request: RollbackRequest) -> Result<RollbackReport, Failure> {
         if let Some(revision) = request.revision.take() {
-            request.revision = Some(self.resolve(revision).await?.to_string());
+            request.revision = Some(self.importer.resolve(revision).await?.to_string());
         }
         let result = if self.store.is_leader() {
             // The task continues if the client disconnects.
@@ -529,61 +470,12 @@ impl Backend {
         })
     }
 
-    /// Merges a revision into the desired branch, unless the cluster would refuse the result.
-    async fn push_promotion(&self, revision: String, who: Peer) -> Result<CommitId, Failure> {
-        let tip = self.resolve(revision.clone()).await?;
-        let plan = self.plan_of(tip.clone(), Look::Merged).await?;
-        if !plan.problems.is_empty() {
-            let text = format!("{revision} cannot be promoted");
-            return Err(Failure::invalid(&text, plan.problems));
-        }
-        let author = person(&who);
-        let message = Message {
-            subject: format!("Promote {revision}"),
-            body: format!("This merges commit {tip}."),
-            trailers: vec![("Via".to_owned(), "mainstay promote".to_owned())],
-        };
-        let mirror = self.mirror.clone();
-        let within = Duration::from_secs(GIT_SECONDS_MAX);
-        let push = move || mirror.promote(&tip, &message, &author, &export::us(), within);
-        let pushed = tokio::task::spawn_blocking(push).await;
-        let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
-        let commit = pushed.map_err(|e| failure(&e))?.commit;
-        self.nudge.send(News::All);
-        Ok(commit)
-    }
-
-    /// Lets the newest commit through, unless more than the word of a person is missing.
-    async fn push_approval(
+    /// Waits for a push, and requests a sync if it succeeded.
+    async fn sync_after(
         &self,
-        commit: CommitId,
-        reason: String,
-        who: Peer,
+        push: impl Future<Output = Result<CommitId, Failure>>,
     ) -> Result<CommitId, Failure> {
-        let view = self.store.view();
-        let known = view.get::<Commit>("", commit.as_str());
-        let unseen = || Failure::not_found(format!("the cluster has not seen the commit {commit}"));
-        let status = known.ok_or_else(unseen)?.status.clone();
-        let (mirror, author) = (self.mirror.clone(), person(&who));
-        let within = Duration::from_secs(GIT_SECONDS_MAX);
-        let push = move || {
-            let facts = mirror.reader()?.commit(&commit)?;
-            let Some(mut trailers) = approval(&status, &facts.trailers, &reason) else {
-                let what = format!("commit {commit}");
-                let reason = "does not wait for an approval".to_owned();
-                return Err(git::Error::Argument { what, reason });
-            };
-            trailers.push(("Via".to_owned(), "mainstay approve".to_owned()));
-            let message = Message {
-                subject: format!("Approve \"{}\"", facts.subject),
-                body: format!("{reason}\n\nThis lets commit {commit} through."),
-                trailers,
-            };
-            mirror.approve(&commit, &message, &author, &export::us(), within)
-        };
-        let pushed = tokio::task::spawn_blocking(push).await;
-        let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
-        let commit = pushed.map_err(|e| failure(&e))?.commit;
+        let commit = push.await?;
         self.nudge.send(News::All);
         Ok(commit)
     }
@@ -679,12 +571,6 @@ fn part_log(view: &View, request: &Request<Body>) -> Option<(Process, Uri)> {
     Some((part.process, path.parse().ok()?))
 }
 
-/// The caller as the author of a commit.
-fn person(who: &Peer) -> git::Person {
-    let email = format!("{}@mainstay", who.user.replace(':', "."));
-    git::Person { name: who.user.clone(), email, at: clock::now() }
-}
-
 /// The times of the log's fsyncs. The log counts each fsync in one bucket; the buckets of a
 /// histogram also include all lower ones.
 fn fsyncs(times: &FsyncTimes) -> Sample {
@@ -696,21 +582,4 @@ fn fsyncs(times: &FsyncTimes) -> Sample {
     let buckets = FSYNC_BUCKETS_SECONDS.iter().zip(&times.buckets).map(bucket).collect();
     let spread = Spread { buckets, count: times.count };
     Sample::histogram("mainstay_raft_fsync_seconds", &[], times.sum_seconds, spread)
-}
-
-/// The answer of the API for an error of Git.
-fn failure(error: &git::Error) -> Failure {
-    match error {
-        git::Error::Unknown { .. } | git::Error::Missing { .. } => {
-            Failure::not_found(error.to_string())
-        }
-        git::Error::Argument { .. } | git::Error::Reference { .. } => {
-            Failure::bad_request(error.to_string())
-        }
-        git::Error::Conflict { .. } | git::Error::Rejected { .. } | git::Error::Moved { .. } => {
-            Failure::conflict(error.to_string())
-        }
-        git::Error::Timeout { .. } => Failure::timeout(error.to_string()),
-        _ => Failure::unavailable(error.to_string()),
-    }
 }

@@ -4,32 +4,15 @@
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use config::SourceConfig;
-use git::Message;
-use model::CommitId;
+use gitops::FirstCommit;
 
-use super::{Error, export, open_mirror, remote};
+use super::{Error, open_mirror, remote};
 
 /// Seconds that one exchange with the repository may take, unless `fetchSeconds` is more.
 const REMOTE_SECONDS: u64 = 60;
 
 /// Seconds that a person waits for the name of the branch that the cluster will follow.
 const BRANCH_SECONDS_MAX: u64 = 20;
-
-/// A reference that only mainstay uses: a push to it proves the right to write without changing a
-/// branch.
-const NOTES_REFERENCE: &str = "refs/notes/mainstay-bootstrap";
-
-/// The text of the note on that reference.
-const NOTE: &str = "A cluster of mainstay follows this branch.\n";
-
-/// The commit with which a cluster begins.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FirstCommit {
-    /// The tip of the branch.
-    pub commit: CommitId,
-    /// Whether this call created the commit.
-    pub made: bool,
-}
 
 /// The default branch of a repository.
 pub async fn own_branch(config: &SourceConfig) -> Result<String, Error> {
@@ -48,18 +31,7 @@ pub async fn begin(
 ) -> Result<FirstCommit, Error> {
     let mirror = open_mirror(dir, config, remote(config)?).await?;
     let within = Duration::from_secs(config.fetch_seconds.unwrap_or(0).max(REMOTE_SECONDS));
-    let work = move || {
-        let message = Message {
-            subject: "Begin what the cluster runs".to_owned(),
-            trailers: vec![("Via".to_owned(), "mainstay bootstrap".to_owned())],
-            ..Message::default()
-        };
-        let us = export::us();
-        let (commit, made) = mirror.begin(&files, &message, (&us, &us), within)?;
-        let note = BTreeMap::from([(commit.clone(), NOTE.to_owned())]);
-        mirror.write_notes(NOTES_REFERENCE, &note, &us, within)?;
-        Ok::<_, git::Error>(FirstCommit { commit, made })
-    };
+    let work = move || gitops::first_commit(&mirror, &files, within);
     Ok(tokio::task::spawn_blocking(work).await??)
 }
 

@@ -12,6 +12,7 @@ use std::{
 
 use apiserver::User;
 use config::{AuthenticationConfig, DistributedClaim, JwtAuthenticator, JwtRules, JwtUser};
+use gitops::http::{REDIRECTS_MAX, ask, redirect_target};
 use hyper::{Request, StatusCode, Uri, body::Bytes, header};
 use pki::{
     ALGORITHMS, AskLimits, ExternalClient, IssuerKeys, SignatureError, SignedToken, TrustAnchors,
@@ -21,10 +22,7 @@ use rustls::ClientConfig;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{
-    Error, clock,
-    remote_file::{REDIRECTS_MAX, ask, redirect_target},
-};
+use super::{Error, clock};
 
 /// Time after which the keys of a provider are fetched again, so that a removed one ends.
 const FRESH: Duration = Duration::from_secs(3600);

@@ -15,21 +15,12 @@ mod audit;
 mod backend;
 mod backup;
 mod begin;
-mod branches;
 mod certificates;
 mod clock;
-mod commit;
-mod commit_webhooks;
-mod difference;
-mod drift;
-mod export;
 mod extension_client;
-mod follow;
 mod github_app;
-mod history;
+mod gitops_store;
 mod http;
-mod import;
-mod import_error;
 mod issuers;
 mod leader_tasks;
 mod membership;
@@ -38,27 +29,14 @@ mod mock_host;
 mod notifications;
 mod nudge;
 mod password_file;
-mod preview;
-mod read_commit;
-mod recall;
-mod remote_bases;
-mod remote_file;
-mod rendered_commit;
-mod rendered_kustomizations;
-mod repository;
-mod rollback;
-mod sealed;
 mod settings;
-mod sources;
 mod state_machine;
 mod store;
-mod units;
-mod unpushed;
-mod vet;
 mod webhooks;
 
 use std::{
     net::SocketAddr,
+    num::NonZero,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -70,12 +48,12 @@ use config::{
 };
 use controllers::cluster::server_node::ServerMachine;
 use extension_client::ExtensionClient;
-use follow::SourceImporter;
 use futures_util::future::BoxFuture;
-use git::{Auth, Keys, Mirror, PrivateKey, Reference, Remote, SigningKey};
-use kinds::{GitReference, GitSourceSpec, PathDeadline, VerifySpec};
+use git::{Auth, Keys, Mirror, PrivateKey, Remote, SigningKey};
+use kinds::{GitSourceSpec, PathDeadline};
+use leader::PublishPolicy;
 use leader_tasks::presence::NodePages;
-use model::{CommitId, text};
+use model::text;
 use password_file::PasswordFile;
 use pki::{KeyFiles, TrustAnchors};
 use raft::{RaftNode, TlsDial};
@@ -89,8 +67,9 @@ pub use backup::{
     Backup, BackupError, PATH as BACKUP_PATH,
     resume::{accept_loss, begin_from, view_of_folder},
 };
-pub use begin::{FirstCommit, begin, own_branch};
+pub use begin::{begin, own_branch};
 pub use certificates::rotation::KeysRequest;
+pub use gitops::{FirstCommit, OWN_BRANCH};
 pub use membership::{
     join::{
         CERTIFICATE_DAYS, JoinAnswer, JoinRequest, JoinRole, LEADER_HEADER, RenewRequest,
@@ -100,7 +79,6 @@ pub use membership::{
 };
 pub use settings::{check_settings, join_settings, with_stored_settings};
 pub use store::Store;
-pub use vet::{Judgement, judge};
 
 /// The group of servers in their certificates.
 pub const SERVERS_GROUP: &str = "mainstay:servers";
@@ -223,22 +201,25 @@ impl Server {
         let mut loops = CriticalTasks::default();
         let reports: leader_tasks::controller_manager::SharedAgents = Arc::default();
         let timing = controllers::Timing::from(&settings.active().config.timing);
-        let opener = sealed::Opener::new(store.clone(), Arc::new(age_keys(&config.source)?));
-        let importer = import::Importer::new(
-            store.clone(),
+        let opener = gitops::Opener::new(store.shared(), Arc::new(age_keys(&config.source)?));
+        let importer = gitops::SourceSync::new(
+            store.shared(),
             mirror.clone(),
-            (MAIN_SOURCE, source(&config.source)),
+            MAIN_SOURCE,
+            source(&config.source),
             signers(&config.source)?,
         );
-        let importer = importer.opening(opener.keyring()).awaiting(timing.node_return_seconds);
-        let importer = Arc::new(importer.fetching_within(config.source.fetch_seconds));
+        let importer = importer
+            .with_keyring(opener.keyring())
+            .with_node_return_seconds(timing.node_return_seconds);
+        let importer = Arc::new(importer.with_fetch_seconds(config.source.fetch_seconds));
         let agents = leader_tasks::dispatch::Dispatch::new(
             store.clone(),
             (reports.clone(), timing.node_return_seconds),
             (opener.clone(), keys.clone()),
             stop.clone(),
         );
-        let sources = sources::Sources::new(store.clone(), dir, mirror.remote(), opener.clone());
+        let sources = gitops::Sources::new(store.shared(), dir, mirror.remote(), opener.clone());
         let sources = Arc::new(sources);
         let branches = Arc::new(tokio::sync::Notify::new());
         let nudge = nudge::Nudge {
@@ -327,11 +308,8 @@ impl Server {
         loops.spawn(certificates::signer::run(store.clone(), keys, stop.clone()));
         loops.spawn(leader_tasks::aggregation::run(extensions, catalog, stop.clone()));
         loops.spawn(rotations.run(stop.clone()));
-        loops.spawn(preview::Previewer::new(importer.clone()).run(branches, stop.clone()));
-        loops.spawn({
-            let stop = stop.clone();
-            async move { SourceImporter::Whole(importer).run(stop).await }
-        });
+        loops.spawn(gitops::Previewer::new(importer.clone()).run(branches, stop.clone()));
+        loops.spawn(importer.run(stop.clone()));
         loops.spawn({
             let stop = stop.clone();
             async move { sources.run(stop).await }
@@ -533,17 +511,8 @@ fn signers(config: &SourceConfig) -> Result<Keys, Error> {
     if let Some(why) = spec.problem(&config.reference) {
         return Err(Error::Config(format!("source.verify.mode: {why}")));
     }
-    keys_of(&spec, ours.as_ref()).map_err(|e| Error::Config(format!("source.verify.{e}")))
-}
-
-/// The keys that a source names, and the server's own key; an error begins with the name of the
-/// field.
-fn keys_of(spec: &VerifySpec, ours: Option<&SigningKey>) -> Result<Keys, String> {
-    if let Some(since) = spec.since.as_ref().filter(|since| CommitId::parse(since).is_none()) {
-        return Err(format!("since: {since:?} is not a full id"));
-    }
-    Keys::read(&spec.allowed_signers, &spec.revoked_keys, &spec.pgp_keys, ours)
-        .map_err(|e| e.to_string())
+    gitops::trusted_keys(&spec, ours.as_ref())
+        .map_err(|e| Error::Config(format!("source.verify.{e}")))
 }
 
 fn deadlines(config: &SourceConfig) -> Result<(), Error> {
@@ -569,7 +538,8 @@ fn limits(config: &SourceConfig) -> Result<(), Error> {
 }
 
 fn remote(config: &SourceConfig) -> Result<Remote, Error> {
-    let remote = Remote::new(config.url.clone(), reference(&config.reference)?, auth(config)?)?;
+    let reference = gitops::reference(&config.reference).map_err(Error::Config)?;
+    let remote = Remote::new(config.url.clone(), reference, auth(config)?)?;
     let anchors = TrustAnchors::file_or_system(config.ca_file.as_deref());
     if config.ca_file.is_some() {
         let wrong = |why: String| Error::Config(format!("source.caFile: {why}"));
@@ -592,26 +562,6 @@ async fn open_mirror(
     let key = signing_key(config)?;
     let open = move || Ok::<_, git::Error>(Mirror::open(dir, remote)?.signing(key));
     Ok(Arc::new(tokio::task::spawn_blocking(open).await??))
-}
-
-/// The branch name that means the default branch of the remote.
-pub const OWN_BRANCH: &str = "HEAD";
-
-fn reference(reference: &GitReference) -> Result<Reference, Error> {
-    match (&reference.branch, &reference.tag, &reference.commit) {
-        (None, None, None) => Ok(Reference::Branch("main".to_owned())),
-        (Some(branch), None, None) if branch == OWN_BRANCH => Ok(Reference::Own),
-        (Some(branch), None, None) => Ok(Reference::Branch(branch.clone())),
-        (None, Some(tag), None) => Ok(Reference::Tag(tag.clone())),
-        (None, None, Some(commit)) => {
-            CommitId::parse(commit).map(Reference::Commit).ok_or_else(|| {
-                Error::Config(format!("source.reference.commit: {commit:?} is not a full id"))
-            })
-        }
-        _ => Err(Error::Config(
-            "source.reference: give a branch, a tag or a commit, one of them".into(),
-        )),
-    }
 }
 
 fn auth(config: &SourceConfig) -> Result<Auth, Error> {
@@ -693,5 +643,38 @@ async fn plain(listener: TcpListener, router: axum::Router, stop: CancellationTo
     let served = axum::serve(listener, router).with_graceful_shutdown(stop.cancelled_owned());
     if let Err(error) = served.await {
         tracing::warn!(event = "metrics listener ended", %error);
+    }
+}
+/// Most status pushes in a minute by default: what GitHub recommends for one repository.
+const PUSHES_PER_MINUTE: usize = 6;
+
+/// What the status writer may push to a remote.
+pub(crate) fn publish_policy(source: &SourceConfig, remote: &git::Remote) -> PublishPolicy {
+    let default = if remote.local_path().is_some() { 0 } else { PUSHES_PER_MINUTE };
+    PublishPolicy {
+        has_branch: source.status_branch.unwrap_or(true),
+        pushes_per_minute: NonZero::new(source.status_pushes_per_minute.unwrap_or(default)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_repository_on_this_machine_has_no_limit_by_default() {
+        for (text, limit) in [
+            ("url: https://git.test/a", Some(6)),
+            ("url: ssh://git.test/a", Some(6)),
+            ("url: /srv/a.git", None),
+            ("{url: 'https://git.test/a', statusPushesPerMinute: 0}", None),
+            ("{url: /srv/a.git, statusPushesPerMinute: 2}", Some(2)),
+        ] {
+            let source: SourceConfig = config::read_yaml(text.as_bytes()).unwrap();
+            let policy = publish_policy(&source, &remote(&source).unwrap());
+            assert_eq!(policy.pushes_per_minute.map(NonZero::get), limit, "{text}");
+        }
+        let source = config::read_yaml(b"{url: /a, statusPushesPerMinute: 1}").unwrap();
+        assert!(check_source(&source).unwrap_err().to_string().contains("2 or more"));
     }
 }

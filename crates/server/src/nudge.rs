@@ -5,9 +5,10 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use gitops::Sources;
 use tokio::sync::Notify;
 
-use super::{Store, sources::Sources};
+use super::Store;
 use crate::http::leader_client::{News, ask_look};
 
 /// The state of the messages to the leader. All news that arrive during one message are sent in one

@@ -1,5 +1,5 @@
-//! The leader's work for rollbacks and unpushed commits, as `server::rollback` and
-//! `server::unpushed` do it.
+//! The leader's work for rollbacks and unpushed commits, as `gitops::write_back::rollback` and
+//! `gitops::write_back::unpushed` do it.
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ use super::{
     world::World,
 };
 
-/// The time between two fetches without a hook (as in `server::import`).
+/// The time between two fetches without a hook (as in `gitops`).
 const POLL: Duration = Duration::from_secs(30);
 
 /// The reason why a look gave nothing, in a word and in a sentence.

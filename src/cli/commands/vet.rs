@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     cli::{Error, Format, daemon::machine, output, output::text},
     git::{self, Person, Worktree},
+    gitops::{self, VetResult},
     model::{CommitId, Problem, text::count_of},
-    server::{self, Judgement},
 };
 
 /// Check the manifests of a folder as the cluster would, without a cluster
@@ -52,8 +52,8 @@ pub(crate) fn run(command: &Command) -> Result<(), Error> {
 fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
     let wrong = |e: String| Error::yours(format!("{}: {e}", dir.display()));
     let (desk, commit, folder) = drafted(dir).map_err(|e| wrong(e.to_string()))?;
-    let judged = server::judge(&desk, &commit, &folder, live_namespaces, machine::now());
-    let Judgement { objects, left_alone, problems, warnings } =
+    let judged = gitops::vet(&desk, &commit, &folder, live_namespaces, machine::now());
+    let VetResult { objects, left_alone, problems, warnings } =
         judged.map_err(|e| wrong(format!("{e:#}")))?;
     Ok(VetReport {
         objects,

@@ -6,8 +6,8 @@ use super::log_file;
 use crate::daemon::component_logs::ByPart;
 
 /// The crates that log, by the names in their log lines.
-const CRATES: [&str; 8] =
-    ["agent", "apiserver", "daemon", "git", "ingress", "raft", "server", "supervisor"];
+const CRATES: [&str; 9] =
+    ["agent", "apiserver", "daemon", "git", "gitops", "ingress", "raft", "server", "supervisor"];
 
 /// The default filter. openraft warns several times a second of each heartbeat without an answer;
 /// `raft` reports the silent server once.
@@ -49,9 +49,9 @@ mod tests {
     fn a_filter_for_all_of_mainstay_reaches_each_crate() {
         assert_eq!(spread("info"), "info");
         let all = "warn,mainstay=debug,agent=debug,apiserver=debug,daemon=debug,git=debug,\
-                   ingress=debug,raft=debug,server=debug,supervisor=debug";
+                   gitops=debug,ingress=debug,raft=debug,server=debug,supervisor=debug";
         assert_eq!(spread("warn,mainstay=debug"), all);
-        assert_eq!(spread("mainstay::server::import=trace"), "server::import=trace");
+        assert_eq!(spread("mainstay::gitops::fetch=trace"), "gitops::fetch=trace");
         assert!(EnvFilter::try_new(spread("warn, mainstay=debug")).is_ok());
         assert!(EnvFilter::try_new(USUAL).is_ok());
         assert_eq!(spread("mainstays=debug"), "mainstays=debug");

@@ -2,7 +2,7 @@
 //!
 //! In: the keys that a configuration allows ([`Keys`]), commits of the mirror. Out: the signer of
 //! each commit ([`SignedCommit`]), or the reason why no valid signer was found. Called by
-//! `server::import`, which passes the answers to `controllers::trust`. Never here: the consequence
+//! `gitops`, which passes the answers to `controllers::trust`. Never here: the consequence
 //! of a missing signature.
 //!
 //! A signature covers the commit itself, without the signature, so it does not match any other

@@ -2,7 +2,7 @@
 //!
 //! In: the folder of a kustomization, and access to the files of its commit by path. Out: the
 //! objects with their lines, and every problem. [`Layout`] decides which folders are rendered.
-//! Called by `server::import`, `mainstay vet` and `plan`. A base in another repository is requested
+//! Called by `gitops`, `mainstay vet` and `plan`. A base in another repository is requested
 //! like a file: the caller fetches it, or returns the reason why it cannot. No program is run, and
 //! no path leaves its repository; unsupported features are refused by name. The order of steps and
 //! their details follow the kustomize version in kubectl

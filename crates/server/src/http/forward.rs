@@ -18,6 +18,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use gitops::SourceSync;
 use model::CommitId;
 use raft::{ENTRY_BYTES_MAX, ProposeError};
 use state::Entry;
@@ -25,7 +26,6 @@ use state::Entry;
 use crate::{
     SERVERS_GROUP, Store,
     http::leader_client::{COMMIT_PATH, DRAFT_PATH, LOOK_PATH, News, PATH, ROLLBACK_PATH},
-    import::Importer,
     leader_tasks::{
         presence,
         presence::{NodePages, PAGES_PATH},
@@ -44,7 +44,7 @@ const LOOK_BYTES_MAX: usize = 1 << 10;
 const WISH_BYTES_MAX: usize = 8 << 20;
 
 /// The paths for entries, writes and news from other servers.
-pub(crate) fn router(store: Store, importer: Arc<Importer>, nudge: Nudge) -> Router {
+pub(crate) fn router(store: Store, importer: Arc<SourceSync>, nudge: Nudge) -> Router {
     let entries = Router::new()
         .route(PATH, post(take))
         .route(SILENCE_PATH, post(silence))
@@ -130,7 +130,7 @@ pub(crate) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
 }
 
 async fn commit(
-    State(importer): State<Arc<Importer>>,
+    State(importer): State<Arc<SourceSync>>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<CommitId, CommitFailure>>, Failure> {
@@ -141,7 +141,7 @@ async fn commit(
 }
 
 async fn rollback(
-    State(importer): State<Arc<Importer>>,
+    State(importer): State<Arc<SourceSync>>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<RollbackRequest>,
 ) -> Result<Json<Result<RollbackReport, CommitFailure>>, Failure> {
@@ -163,7 +163,7 @@ async fn look(
 }
 
 async fn draft(
-    State(importer): State<Arc<Importer>>,
+    State(importer): State<Arc<SourceSync>>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<Draft, CommitFailure>>, Failure> {

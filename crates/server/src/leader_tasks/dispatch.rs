@@ -18,6 +18,7 @@ use controllers::{
     cluster::{name_conflict, name_conflict::Namesakes},
     survivors::awaited,
 };
+use gitops::Opener;
 use leader::{Agents, Reply, Session, SessionWork};
 use model::{
     NodeName,
@@ -34,7 +35,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::controller_manager::SharedAgents;
-use crate::{Store, certificates::keys::Keys, clock, sealed::Opener};
+use crate::{Store, certificates::keys::Keys, clock};
 
 /// Seconds of silence after which the server closes a session. Agents send a heartbeat every few
 /// seconds.

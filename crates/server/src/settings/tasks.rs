@@ -1,10 +1,11 @@
 //! Runs the loops that depend on cluster-wide settings, and restarts one when its settings change.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
 
 use config::Section;
 use controllers::Hearer;
 use futures_util::future::{OptionFuture, join_all};
+use gitops::StatusWriter;
 use supervisor::CriticalTasks;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,6 @@ use super::{ActiveSettings, check, error_chain, sync};
 use crate::{
     Error,
     backend::Backend,
-    export::Exporter,
     leader_tasks::{acme::Acme, autoscale, controller_manager},
 };
 
@@ -65,8 +65,11 @@ pub(crate) fn spawn(
         let notify = active.config.notify.iter();
         let hearers = notify.map(|to| Hearer { name: to.name.clone(), kind: to.kind }).collect();
         let source = &active.config.source;
-        let (store, mirror) = (server.store.clone(), server.mirror.clone());
-        Ok(Exporter::new(store, mirror, server.exports.clone(), hearers, source).run(stop))
+        let (store, mirror) = (server.store.shared(), server.mirror.clone());
+        let policy = crate::publish_policy(source, mirror.remote());
+        let commits_max = source.status_commits_max.and_then(NonZero::new);
+        let stats = server.exports.clone();
+        Ok(StatusWriter::new(store, mirror, stats, hearers, policy, commits_max).run(stop))
     }));
 }
 

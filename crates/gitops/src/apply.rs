@@ -1,0 +1,113 @@
+//! Step 5: proposes a validated commit to the Raft log, or records why it is rejected.
+
+use std::sync::PoisonError;
+
+use controllers::delivery::intake::Candidate;
+use futures_util::FutureExt;
+use leader::{Admission, AdmissionWork, Verdict};
+use model::Problem;
+use state::{Command, Refusal, View};
+
+use crate::{
+    clock,
+    error::{Error, done},
+    source::SourceSync,
+    validate::webhooks,
+};
+
+/// What an admission does when a webhook does not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Webhooks {
+    /// It fails, and is tried again.
+    Required,
+    /// It continues: the commit that is rolled back may have broken the webhook.
+    IfReachable,
+}
+
+/// Most attempts to write the status of a commit while the commit controller writes it too.
+const WRITE_ATTEMPTS_MAX: u32 = 10;
+
+impl SourceSync {
+    /// Makes a rendered commit the head of its source after the commands of `first`, or records the
+    /// freeze that holds it or the reason why it is refused. The caller holds the commit lock.
+    pub(crate) async fn apply_candidate(
+        &self,
+        view: &View,
+        candidate: Candidate,
+        first: Vec<Command>,
+        on_unreachable: Webhooks,
+    ) -> Result<Verdict, Error> {
+        let (source, commit) = (&self.name, candidate.commit.clone());
+        let mut admission = Admission::new(view, candidate, first);
+        while let Some(work) = admission.next(clock::now())? {
+            match work {
+                AdmissionWork::Review => {
+                    let Candidate { wanted, deletes, .. } = admission.candidate();
+                    let quota = self.store.quota();
+                    if let Some(message) = quota.refusal_of_commit(view, wanted, deletes) {
+                        admission.refuse(vec![Problem { message, ..Problem::default() }]);
+                        continue;
+                    }
+                    let caller = self.store.webhook_caller();
+                    let review = webhooks::review(&*caller, view, admission.candidate());
+                    match review.boxed().await {
+                        Err(Error::Webhook(problem)) if on_unreachable == Webhooks::IfReachable => {
+                            admission.candidate().warnings.push(problem);
+                        }
+                        objections => admission.refuse(objections?),
+                    }
+                }
+                AdmissionWork::Propose(commands) => {
+                    let outcomes = self.store.propose(commands).await?;
+                    let ended = admission.ended(outcomes, |problems| self.explained(problems));
+                    ended.map_err(Error::Refused)?;
+                }
+            }
+        }
+        let Candidate { held, problems, .. } = admission.candidate();
+        let (hold, problems) = (held.take(), problems.len());
+        let verdict = admission.verdict().unwrap_or(Verdict::Refused);
+        match verdict {
+            Verdict::Admitted => {
+                tracing::info!(event = "commit admitted", source, %commit);
+                let mut known = self.render_cache.lock().unwrap_or_else(PoisonError::into_inner);
+                known.iter_mut().for_each(|known| known.admitted(&commit));
+            }
+            Verdict::Held => tracing::info!(event = "commit held", source, %commit, ?hold),
+            Verdict::Refused => tracing::info!(event = "commit refused", source, %commit, problems),
+        }
+        Ok(verdict)
+    }
+
+    /// Adds the causes to problems of the last commit that was read.
+    fn explained(&self, problems: Vec<Problem>) -> Vec<Problem> {
+        let known = self.render_cache.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match (known, self.mirror.reader()) {
+            (Some(known), Ok(reader)) => {
+                problems.into_iter().map(|problem| known.explained(&reader, problem)).collect()
+            }
+            _ => problems,
+        }
+    }
+
+    /// Proposes the commands that `commands` makes of the newest View, and again when another
+    /// writer came first.
+    pub(crate) async fn record(
+        &self,
+        commands: impl Fn(&View) -> Vec<Command>,
+    ) -> Result<(), Error> {
+        let mut attempts = 1;
+        loop {
+            let commands = commands(&self.store.view());
+            if commands.is_empty() {
+                return Ok(());
+            }
+            match done(self.store.propose(commands).await?) {
+                Err(Error::Refused(Refusal::Conflict { .. })) if attempts < WRITE_ATTEMPTS_MAX => {
+                    attempts += 1;
+                }
+                result => return result,
+            }
+        }
+    }
+}

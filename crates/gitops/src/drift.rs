@@ -1,0 +1,51 @@
+//! Restores objects that Git has and that a user or a program deleted from the cluster, at once and
+//! without the remote.
+
+use std::collections::BTreeSet;
+
+use controllers::delivery::drift;
+use model::Key;
+
+use super::source::SourceSync;
+use crate::{
+    clock,
+    error::{Error, done},
+    validate::candidate::ReadPurpose,
+};
+
+impl SourceSync {
+    /// Restores lost objects.
+    pub(crate) async fn restore(&self, lost: &BTreeSet<Key>) {
+        if let Err(error) = self.try_restore(lost).await {
+            tracing::warn!(event = "not put back", objects = lost.len(), %error);
+        }
+    }
+
+    async fn try_restore(&self, lost: &BTreeSet<Key>) -> Result<(), Error> {
+        let _lock = self.commit_lock.lock().await;
+        // Before this turn, a newer commit may have deleted some of the objects.
+        let view = &self.store.view();
+        let due: BTreeSet<Key> = &drift::gone(view, &self.name) & lost;
+        let Some(head) = view.head_of(&self.name).map(|head| head.commit.clone()) else {
+            return Ok(());
+        };
+        let candidate = self.build_candidate(&head, view, clock::now(), ReadPurpose::Again).await?;
+        if let Some(problem) = candidate.problems.first() {
+            return Err(Error::Back(problem.to_string()));
+        }
+        for command in drift::put_back(&candidate.wanted, &due)? {
+            done(self.store.propose(vec![command]).await?)?;
+        }
+        let view = self.store.view();
+        let back: BTreeSet<Key> =
+            due.iter().filter(|key| view.object(key).is_some()).cloned().collect();
+        self.drift.count(&back);
+        for key in &back {
+            tracing::warn!(event = "drift corrected", object = %key, commit = %head);
+        }
+        match drift::note(&view, &back) {
+            Some(note) => done(self.store.propose(vec![note]).await?),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The errors of a sync, and which of them are retried.
+
+use apiserver::Failure;
+use controllers::delivery::repository::RepositoryError;
+use model::Problem;
+use raft::ProposeError;
+use state::{Outcome, Refusal};
+
+/// Most attempts at one commit while the head of its source moves.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// The reason why a sync gave no new head.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// An error of the remote or the mirror.
+    #[error("{0}")]
+    Git(#[from] git::Error),
+    /// An error of the log.
+    #[error("log: {0}")]
+    Propose(#[from] ProposeError),
+    /// An object that mainstay writes itself is not valid.
+    #[error("{0}")]
+    Object(#[from] model::ObjectError),
+    /// A worker thread ended.
+    #[error("a thread of the importer ended: {0}")]
+    Thread(#[from] tokio::task::JoinError),
+    /// State refused the commit.
+    #[error("{0}")]
+    Refused(Refusal),
+    /// A repository that the commit builds on cannot be reached.
+    #[error("{0}")]
+    Base(Problem),
+    /// A webhook that must be asked about an object of the commit does not answer.
+    #[error("{0}")]
+    Webhook(Problem),
+    /// The running commit cannot be rendered again.
+    #[error("{0}")]
+    Back(String),
+    /// An error of the mirror during a rollback or a rebase.
+    #[error("{0}")]
+    Repository(#[from] RepositoryError),
+    /// The mirror lacks a commit that a rollback needs.
+    #[error("{0}")]
+    MissingCommit(RepositoryError),
+}
+
+/// The reason in one word, for the condition of the source.
+pub(crate) fn reason_of(error: &Error) -> &'static str {
+    match error {
+        Error::Git(git::Error::Url { .. } | git::Error::Reference { .. }) => "InvalidConfiguration",
+        Error::Git(git::Error::Unreachable { .. }) | Error::Base(_) => "Unreachable",
+        Error::Git(git::Error::Timeout { .. }) => "Timeout",
+        Error::Git(git::Error::Denied { .. } | git::Error::Certificate { .. }) => {
+            "AuthenticationFailed"
+        }
+        Error::Git(git::Error::Missing { .. }) => "ReferenceMissing",
+        Error::Git(git::Error::Corrupt { .. }) => "Corrupt",
+        Error::Git(git::Error::Oversized { .. }) => "TooLarge",
+        Error::Git(_) => "GitFailed",
+        Error::Webhook(_) => "WebhookFailed",
+        _ => "NotRecorded",
+    }
+}
+
+/// The first refusal as an error.
+pub(crate) fn done(outcomes: Vec<Outcome>) -> Result<(), Error> {
+    outcomes.into_iter().try_for_each(|outcome| match outcome {
+        Outcome::Done(_) => Ok(()),
+        Outcome::Refused(refusal) => Err(Error::Refused(refusal)),
+    })
+}
+
+/// Imports a commit, and again at once if the head moved meanwhile. That is not a failure of the
+/// source: an entry of the leader before may have been applied late.
+pub(crate) async fn retry_if_head_moved<F>(import: impl Fn() -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<(), Error>>,
+{
+    let mut attempts = 1;
+    loop {
+        match import().await {
+            Err(Error::Refused(refusal @ Refusal::HeadMoved { .. })) if attempts < ATTEMPTS_MAX => {
+                tracing::info!(event = "commit read again", why = %refusal);
+                attempts += 1;
+            }
+            ended => return ended,
+        }
+    }
+}
+
+/// The answer of the API for an error of Git.
+pub(crate) fn api_failure(error: &git::Error) -> Failure {
+    match error {
+        git::Error::Unknown { .. } | git::Error::Missing { .. } => {
+            Failure::not_found(error.to_string())
+        }
+        git::Error::Argument { .. } | git::Error::Reference { .. } => {
+            Failure::bad_request(error.to_string())
+        }
+        git::Error::Conflict { .. } | git::Error::Rejected { .. } | git::Error::Moved { .. } => {
+            Failure::conflict(error.to_string())
+        }
+        git::Error::Timeout { .. } => Failure::timeout(error.to_string()),
+        _ => Failure::unavailable(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// The attempts at a commit that State refuses so many times, and whether it is imported.
+    async fn attempts(refusal: &Refusal, times: u32) -> (u32, bool) {
+        let count = Cell::new(0);
+        let import = || async {
+            count.set(count.get() + 1);
+            if count.get() <= times { Err(Error::Refused(refusal.clone())) } else { Ok(()) }
+        };
+        let is_imported = retry_if_head_moved(import).await.is_ok();
+        (count.get(), is_imported)
+    }
+
+    #[tokio::test]
+    async fn only_a_head_that_moved_is_a_reason_to_import_again_at_once() {
+        let moved = Refusal::HeadMoved { found: None };
+        assert_eq!(attempts(&moved, 0).await, (1, true));
+        assert_eq!(attempts(&moved, 1).await, (2, true));
+        assert_eq!(attempts(&moved, u32::MAX).await, (ATTEMPTS_MAX, false));
+        assert_eq!(attempts(&Refusal::Exhausted("no port".into()), 1).await, (1, false));
+    }
+}

@@ -1,0 +1,209 @@
+//! The loops of one source, which do the work that [`Follower`], [`Keeper`] and [`Pusher`] find
+//! due.
+
+use std::sync::Arc;
+
+use controllers::delivery::{unpushed, unpushed::PendingPush};
+use leader::{FollowWork, Follower, KeepWork, Keeper, Pusher};
+use model::CommitName;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{error::Error, source::SourceSync, units::UnitSync};
+use crate::{clock, fetch::moved, write_back::unpushed::AfterPush};
+
+/// Runs the loops of a source, which is synced as a whole or by unit.
+#[derive(Clone)]
+pub(crate) enum SourceRunner {
+    Whole(Arc<SourceSync>),
+    Units(Arc<UnitSync>),
+}
+
+impl SourceSync {
+    /// Syncs this source as a whole whenever this server leads, until `stop`.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        SourceRunner::Whole(self).run(stop).await;
+    }
+}
+
+impl SourceRunner {
+    pub(crate) fn new(importer: SourceSync) -> Self {
+        match importer.spec.is_by_unit() {
+            true => Self::Units(Arc::new(UnitSync::new(importer))),
+            false => Self::Whole(Arc::new(importer)),
+        }
+    }
+
+    /// The importer of the source itself, with its mirror.
+    pub(crate) fn top(&self) -> &SourceSync {
+        match self {
+            Self::Whole(importer) => importer,
+            Self::Units(units) => units.top(),
+        }
+    }
+
+    /// Does what is due for the source whenever this server leads, until `stop`.
+    pub(crate) async fn run(&self, stop: CancellationToken) {
+        tokio::join!(self.sync_loop(&stop), self.repair_loop(&stop), self.push_loop(&stop));
+    }
+
+    async fn sync_loop(&self, stop: &CancellationToken) {
+        let top = self.top();
+        let (mut views, mut roles) = (top.store.views(), top.store.roles());
+        let (mut watch, nudge) = (None, top.nudge());
+        let followed = top.mirror.followed();
+        top.renew_watch(&mut watch, followed.as_deref());
+        let mut follower = Follower::new(&top.name);
+        while !stop.is_cancelled() {
+            let view = views.borrow_and_update().clone();
+            let leads = self.leads();
+            let wake_at = if leads {
+                if let Some(work) = follower.next(&view, clock::now()) {
+                    top.renew_watch(&mut watch, followed.as_deref());
+                    self.sync(&mut follower, work).await;
+                    continue;
+                }
+                clock::instant_of(follower.wake_at(&view, clock::now()))
+            } else {
+                follower = Follower::new(&top.name);
+                if !top.spec.suspend {
+                    tokio::select! {
+                        () = stop.cancelled() => return,
+                        changed = roles.changed() => if changed.is_err() { return } else { continue },
+                        () = top.prefetch() => {}
+                    }
+                }
+                Instant::now() + top.poll_delay(0)
+            };
+            tokio::select! {
+                () = stop.cancelled() => return,
+                changed = views.changed(), if leads => if changed.is_err() { return },
+                changed = roles.changed() => if changed.is_err() { return },
+                () = nudge.notified() => follower.hint(),
+                () = moved(&mut watch) => follower.hint(),
+                () = tokio::time::sleep_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// The importer of the source, or of its unit with this name.
+    fn importer(&self, name: &str) -> Option<Arc<SourceSync>> {
+        match self {
+            Self::Whole(importer) => Some(importer.clone()),
+            Self::Units(units) => units.unit(name),
+        }
+    }
+
+    /// Pushes the commits that run and are not on the branch yet.
+    async fn push_loop(&self, stop: &CancellationToken) {
+        let top = self.top();
+        let (mut views, mut roles) = (top.store.views(), top.store.roles());
+        let mut pusher = Pusher::new(&top.name);
+        while !stop.is_cancelled() {
+            let view = views.borrow_and_update().clone();
+            let mut wake_at = None;
+            if !self.leads() {
+                pusher = Pusher::new(&top.name);
+            } else if let Some((name, push)) = pusher.next(&view, clock::now()) {
+                if let Err(error) = self.push_once(&name, &push).await {
+                    tracing::warn!(event = "push not recorded", source = name, %error);
+                }
+                pusher.tried(&name, &push, clock::now());
+                continue;
+            } else {
+                wake_at = pusher.wake_at(&view, clock::now());
+            }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                changed = views.changed() => if changed.is_err() { return },
+                changed = roles.changed() => if changed.is_err() { return },
+                () = clock::wait_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// Tries one push, and records the reason if the commit stays unpushed.
+    async fn push_once(&self, name: &str, push: &PendingPush) -> Result<(), Error> {
+        let Some(importer) = self.importer(name) else { return Ok(()) };
+        let result = match self {
+            Self::Whole(_) => push_whole(&importer, push).await,
+            Self::Units(units) => units.push(&importer, push).await,
+        };
+        let why = match result {
+            Ok(()) => {
+                self.top().nudge().notify_one();
+                unpushed::BRANCH_NOT_RUNNING.to_owned()
+            }
+            Err(error) => {
+                tracing::warn!(event = "commit not pushed", source = name, %error);
+                error.to_string()
+            }
+        };
+        importer.record(|view| unpushed::postponed(view, name, push, &why)).await
+    }
+
+    fn leads(&self) -> bool {
+        self.top().store.is_leader() && !self.top().spec.suspend
+    }
+
+    async fn sync(&self, follower: &mut Follower, work: FollowWork) {
+        let result = match (self, work) {
+            (Self::Units(units), FollowWork::Again) => {
+                return follower.judged(units.resync().await, clock::now());
+            }
+            (Self::Units(units), FollowWork::Look) => units.sync().await,
+            (Self::Whole(importer), _) => importer.sync().await,
+        };
+        let is_done = self.top().report_status(result).await;
+        follower.looked(is_done, clock::now(), |failures| self.top().poll_delay(failures));
+    }
+
+    /// Holds the source at its running commit, also while a fetch waits for the remote.
+    async fn repair_loop(&self, stop: &CancellationToken) {
+        let top = self.top();
+        let (mut views, mut roles) = (top.store.views(), top.store.roles());
+        let mut keeper = Keeper::new(&top.name);
+        while !stop.is_cancelled() {
+            let view = views.borrow_and_update().clone();
+            let mut wake_at = None;
+            if !self.leads() {
+                keeper = Keeper::new(&top.name);
+            } else if let Some((name, work)) = keeper.next(&view, clock::now()) {
+                if let Some(importer) = self.importer(&name)
+                    && let Some(bad) = repair(&importer, work).await
+                {
+                    keeper.postpone(&bad, clock::now());
+                }
+                continue;
+            } else {
+                wake_at = keeper.wake_at(&view, clock::now());
+            }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                changed = views.changed() => if changed.is_err() { return },
+                changed = roles.changed() => if changed.is_err() { return },
+                () = clock::wait_until(wake_at) => {}
+            }
+        }
+    }
+}
+
+async fn push_whole(importer: &SourceSync, push: &PendingPush) -> Result<(), Error> {
+    match importer.push_pending(push).await? {
+        AfterPush::Rest => Ok(()),
+        AfterPush::Fetch => importer.sync().await.map(drop),
+        AfterPush::Abandon => importer.abandon_unpushed(&importer.sync().await?).await,
+    }
+}
+
+/// Rolls back a failed commit or restores lost objects. Returns the commit whose rollback must be
+/// tried again.
+async fn repair(importer: &SourceSync, work: KeepWork) -> Option<CommitName> {
+    match work {
+        KeepWork::RollBack(bad) => (!importer.roll_back(&bad).await).then_some(bad),
+        KeepWork::Restore(keys) => {
+            importer.restore(&keys).await;
+            None
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! One Git source: its mirror, its keys and its caches, which all steps of the pipeline share.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use controllers::Timing;
+use git::{Keys, Mirror};
+use kinds::GitSourceSpec;
+use sops::Keyring;
+use state::{MAIN_SOURCE, View};
+use tokio::sync::Notify;
+
+use crate::{
+    render::{cache::RenderedCommit, remote_bases::RemoteBases},
+    stats::{DriftStats, FetchStats},
+    store::Store,
+    verify::SharedSignature,
+    write_back::commit::queue::Queue,
+};
+
+/// Seconds for one fetch from the remote, from connecting to the last byte, by default.
+const FETCH_SECONDS: u64 = 120;
+
+/// Syncs one source: each step of the pipeline adds its methods to this type.
+pub struct SourceSync {
+    pub(crate) store: Store,
+    pub(crate) mirror: Arc<Mirror>,
+    /// The name of the source.
+    pub(crate) name: String,
+    pub(crate) spec: GitSourceSpec,
+    /// The keys whose signatures are accepted.
+    pub(crate) keys: Arc<Keys>,
+    /// For a unit: the signature of the commit, which its source has checked for all units.
+    pub(crate) unit_signature: Option<SharedSignature>,
+    /// The keys that open sealed files.
+    pub(crate) keyring: Arc<Keyring>,
+    /// Seconds for which the nodes of an earlier cluster are awaited.
+    pub(crate) return_seconds: i64,
+    /// The time for one fetch.
+    pub(crate) fetch_time: Duration,
+    /// The last commit that was read.
+    pub(crate) render_cache: Arc<Mutex<Option<RenderedCommit>>>,
+    nudge: Arc<Notify>,
+    /// The lock for making, reading and proposing a new commit. Without it, the entries of two
+    /// commits could alternate in the log, and State would refuse both.
+    pub(crate) commit_lock: tokio::sync::Mutex<()>,
+    /// The numbers of restored objects.
+    pub(crate) drift: Arc<DriftStats>,
+    /// The writes that wait for their turn.
+    pub(crate) writes: Queue,
+    /// The counts for metrics.
+    pub(crate) stats: Arc<FetchStats>,
+}
+
+impl SourceSync {
+    /// An importer of the source with this name, which uses `mirror`.
+    pub fn new(
+        store: Store,
+        mirror: Arc<Mirror>,
+        name: &str,
+        spec: GitSourceSpec,
+        keys: Keys,
+    ) -> Self {
+        let name = name.to_owned();
+        let (render_cache, nudge, keys) = (Arc::default(), Arc::default(), Arc::new(keys));
+        let commit_lock = tokio::sync::Mutex::default();
+        let writes = Queue::default();
+        let (stats, keyring, drift) = (Arc::default(), Arc::default(), Arc::default());
+        let return_seconds = Timing::default().node_return_seconds;
+        Self {
+            store,
+            mirror,
+            name,
+            spec,
+            keys,
+            unit_signature: None,
+            keyring,
+            return_seconds,
+            fetch_time: Duration::from_secs(FETCH_SECONDS),
+            render_cache,
+            nudge,
+            commit_lock,
+            drift,
+            writes,
+            stats,
+        }
+    }
+
+    /// The importer of a unit of this source, with the same mirror and keys.
+    pub(crate) fn unit(
+        &self,
+        name: &str,
+        spec: GitSourceSpec,
+        unit_signature: SharedSignature,
+    ) -> Self {
+        let (store, mirror) = (self.store.clone(), self.mirror.clone());
+        let unit = Self::new(store, mirror, name, spec, Keys::default());
+        Self { unit_signature: Some(unit_signature), keyring: self.keyring.clone(), ..unit }
+    }
+
+    /// The spec; that of the main source with the deadline of the cluster's settings.
+    pub(crate) fn current_spec(&self) -> GitSourceSpec {
+        let mut spec = self.spec.clone();
+        if self.name == state::MAIN_SOURCE {
+            spec.deadline_seconds = self.store.commit_deadline_seconds();
+        }
+        spec
+    }
+
+    /// Sets the keys that open sealed files.
+    pub fn with_keyring(self, keyring: Arc<Keyring>) -> Self {
+        Self { keyring, ..self }
+    }
+
+    /// Sets the seconds for which nodes are awaited.
+    pub fn with_node_return_seconds(self, return_seconds: i64) -> Self {
+        Self { return_seconds, ..self }
+    }
+
+    /// Sets the seconds for one fetch, if they are configured.
+    pub fn with_fetch_seconds(self, seconds: Option<u64>) -> Self {
+        Self { fetch_time: seconds.map_or(self.fetch_time, Duration::from_secs), ..self }
+    }
+
+    /// The handle that wakes the importer at once, for a hook or a person.
+    pub fn nudge(&self) -> Arc<Notify> {
+        self.nudge.clone()
+    }
+
+    /// The counts of fetches.
+    pub fn stats(&self) -> &FetchStats {
+        &self.stats
+    }
+
+    /// The number of restored objects of each kind.
+    pub fn drift_corrections(&self) -> BTreeMap<String, u64> {
+        self.drift.corrected()
+    }
+
+    /// Whether this importer follows the main source, which defines the other sources.
+    pub(crate) fn is_main(&self) -> bool {
+        self.name == MAIN_SOURCE
+    }
+}
+
+/// The other repositories that the source's files refer to.
+pub(crate) fn bases_of(mirror: &Mirror, view: &View, source: &str) -> RemoteBases {
+    RemoteBases::of(mirror.bases(source == MAIN_SOURCE), view, source)
+}

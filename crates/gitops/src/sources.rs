@@ -1,0 +1,285 @@
+//! Follows the sources that `GitSource` objects define: each source has an importer, which starts
+//! and stops with its object.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use controllers::delivery::{intake::tell_source, source_policy};
+use git::{Auth, Mirror, PrivateKey, Reference, Remote};
+use k8s_openapi::api::core::v1::Secret;
+use kinds::{GitReference, GitSource, GitSourceSpec};
+use model::{Key, text};
+use state::View;
+use tokio::task::{Id, JoinError, JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use super::{runner::SourceRunner, source::SourceSync};
+use crate::{clock, fetch::reference, render::sealed::Opener, store::Store, verify::trusted_keys};
+
+/// The folder with the mirrors of these sources, in the folder of the server.
+const FOLDER: &str = "sources";
+
+/// The key of a source's Secret with the certificates by which its host is trusted.
+const CA_KEY: &str = "ca.crt";
+
+/// The sources that `GitSource` objects define.
+pub struct Sources {
+    store: Store,
+    opener: Opener,
+    dir: PathBuf,
+    /// Whether the main source is a folder of this machine: only then may other sources be folders
+    /// too. Otherwise a commit could make the server read its own disk.
+    local: bool,
+    followed: Mutex<BTreeMap<String, FollowedSource>>,
+}
+
+/// A source that is followed.
+struct FollowedSource {
+    wanted: SourceInput,
+    /// The importer, or the reason why the source cannot be followed.
+    importer: Result<SourceRunner, String>,
+    stop: CancellationToken,
+    /// The running task. The next follower starts after this task has ended, so that the old policy
+    /// admits no further commit.
+    task: Option<Id>,
+}
+
+/// The settings of a follower; when they change, a new follower replaces it.
+#[derive(Clone, PartialEq)]
+struct SourceInput {
+    spec: GitSourceSpec,
+    secret: Option<BTreeMap<String, Vec<u8>>>,
+}
+
+impl Sources {
+    /// Starts without any source; the mirrors are in a folder of `dir`.
+    pub fn new(store: Store, dir: &Path, main: &Remote, opener: Opener) -> Self {
+        let local = main.local_path().is_some();
+        Self { store, opener, dir: dir.join(FOLDER), local, followed: Mutex::default() }
+    }
+
+    /// Wakes the followers of all sources.
+    pub fn nudge(&self) {
+        let followed = self.lock();
+        let importers = followed.values().filter_map(|one| one.importer.as_ref().ok());
+        importers.for_each(|importer| importer.top().nudge().notify_one());
+    }
+
+    /// The mirror of a followed source.
+    pub fn mirror(&self, name: &str) -> Option<Arc<Mirror>> {
+        let view = self.store.view();
+        let whole = view.get::<GitSource>("", name).and_then(GitSource::parent);
+        let followed = self.lock();
+        let importer = followed.get(whole.unwrap_or(name))?.importer.as_ref().ok()?;
+        Some(importer.top().mirror.clone())
+    }
+
+    /// Follows all sources of State until `stop`.
+    pub async fn run(&self, stop: CancellationToken) {
+        let (mut views, mut roles) = (self.store.views(), self.store.roles());
+        let mut running = JoinSet::new();
+        loop {
+            let view = views.borrow_and_update().clone();
+            self.follow(&view, &stop, &mut running).await;
+            tokio::select! {
+                () = stop.cancelled() => break,
+                changed = views.changed() => if changed.is_err() { break },
+                changed = roles.changed() => if changed.is_err() { break },
+                Some(ended) = running.join_next_with_id() => self.ended(ended),
+            }
+        }
+        while running.join_next().await.is_some() {}
+    }
+
+    async fn follow(&self, view: &View, stop: &CancellationToken, running: &mut JoinSet<()>) {
+        // The follower of a source also follows its units.
+        let wanted: BTreeMap<String, SourceInput> = source_policy::guests(view)
+            .filter(|(_, source)| source.parent().is_none())
+            .map(|(name, source)| (name.to_owned(), self.input_of(view, &source.spec)))
+            .collect();
+        for name in self.stop_outdated(&wanted) {
+            if !wanted.contains_key(&name)
+                && let Err(error) = self.remove(&name)
+            {
+                tracing::warn!(event = "mirror not removed", source = name, %error);
+            }
+        }
+        for (name, wanted) in wanted {
+            if !self.is_known(&name) {
+                self.begin(&name, wanted, stop.child_token(), running).await;
+            }
+        }
+        for (name, spec, why) in self.not_followed() {
+            self.write_status(&name, &spec, &why).await;
+        }
+    }
+
+    async fn begin(
+        &self,
+        name: &str,
+        wanted: SourceInput,
+        stop: CancellationToken,
+        running: &mut JoinSet<()>,
+    ) {
+        let importer = self.importer(name, &wanted).await.map(SourceRunner::new);
+        let task = match importer.clone() {
+            Ok(importer) => {
+                let stop = stop.clone();
+                Some(running.spawn(async move { importer.run(stop).await }).id())
+            }
+            Err(why) => {
+                tracing::warn!(event = "source not followed", source = name, why);
+                None
+            }
+        };
+        let one = FollowedSource { wanted, importer, stop, task };
+        self.lock().insert(name.to_owned(), one);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, FollowedSource>> {
+        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stops the followers whose source is gone or has new settings; returns the sources whose
+    /// follower has ended.
+    fn stop_outdated(&self, wanted: &BTreeMap<String, SourceInput>) -> Vec<String> {
+        let mut followed = self.lock();
+        for (name, one) in followed.iter() {
+            if wanted.get(name) != Some(&one.wanted) {
+                one.stop.cancel();
+            }
+        }
+        let over =
+            |_: &String, one: &mut FollowedSource| one.stop.is_cancelled() && one.task.is_none();
+        followed.extract_if(.., over).map(|(name, _)| name).collect()
+    }
+
+    /// Records that a follower has ended, because it was stopped or because of a defect.
+    fn ended(&self, ended: Result<(Id, ()), JoinError>) {
+        let id = ended.as_ref().map_or_else(JoinError::id, |(id, ())| *id);
+        for one in self.lock().values_mut().filter(|one| one.task == Some(id)) {
+            one.task = None;
+            if let (Err(error), false) = (&ended, one.stop.is_cancelled()) {
+                let how = "change its spec to have it followed again";
+                one.importer = Err(format!("what followed it has ended ({error}): {how}"));
+            }
+        }
+    }
+
+    fn is_known(&self, name: &str) -> bool {
+        self.lock().contains_key(name)
+    }
+
+    /// The sources that cannot be followed, each with the reason.
+    fn not_followed(&self) -> Vec<(String, GitSourceSpec, String)> {
+        let followed = self.lock();
+        let why = |(name, one): (&String, &FollowedSource)| {
+            let why = one.importer.as_ref().err().filter(|_| !one.stop.is_cancelled())?;
+            Some((name.clone(), one.wanted.spec.clone(), why.clone()))
+        };
+        followed.iter().filter_map(why).collect()
+    }
+
+    async fn importer(&self, name: &str, wanted: &SourceInput) -> Result<SourceSync, String> {
+        let spec = wanted.spec.clone();
+        let reference = match spec.reference == GitReference::default() {
+            true => Reference::Own,
+            false => reference(&spec.reference)?,
+        };
+        let auth = self.auth(name, wanted)?;
+        let mut remote =
+            Remote::new(spec.url.clone(), reference, auth).map_err(|e| e.to_string())?;
+        if let Some(pem) = wanted.secret.as_ref().and_then(|data| data.get(CA_KEY)) {
+            remote.anchors = pki::TrustAnchors::Pem(pem.clone());
+        }
+        if remote.local_path().is_some() && !self.local {
+            return Err("spec.url: file:// names a folder of the servers, which Git may only do \
+                        where the main source is one: use https:// or ssh://"
+                .to_owned());
+        }
+        let keys = trusted_keys(&spec.verify.clone().unwrap_or_default(), None)
+            .map_err(|e| format!("spec.verify.{e}"))?;
+        let dir = self.dir.join(format!("{name}.git"));
+        let open = move || {
+            dir.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(|e| e.to_string())?;
+            Mirror::open(dir, remote).map_err(|e| e.to_string())
+        };
+        let mirror = tokio::task::spawn_blocking(open).await.map_err(|e| e.to_string())??;
+        let importer = SourceSync::new(self.store.clone(), Arc::new(mirror), name, spec, keys);
+        Ok(importer.with_keyring(Arc::new(self.opener.keyring().for_guests())))
+    }
+
+    /// The credentials for the remote, from the source's Secret.
+    fn auth(&self, name: &str, wanted: &SourceInput) -> Result<Auth, String> {
+        self.remove_key(name).map_err(|e| format!("{name}.key of an earlier release: {e}"))?;
+        let Some(named) = &wanted.spec.secret else { return Ok(Auth::None) };
+        let data = wanted.secret.as_ref().ok_or_else(|| {
+            format!("spec.secret: there is no Secret {named} (write namespace/name)")
+        })?;
+        let text = |field: &str| {
+            let decoded = text::decode_lines(data.get(field)?);
+            let wrong = |e| format!("spec.secret: {named}: {field}: {e}");
+            Some(decoded.map(|text| text.trim_end().to_owned()).map_err(wrong))
+        };
+        if let Some(identity) = text("identity").transpose()? {
+            let known_hosts = text("known_hosts").transpose()?.unwrap_or_default();
+            let private_key = PrivateKey::Text(identity + "\n");
+            return Ok(Auth::Key { private_key, passphrase: None, known_hosts });
+        }
+        if data.keys().eq([CA_KEY]) {
+            return Ok(Auth::None);
+        }
+        let password = text("password")
+            .transpose()?
+            .ok_or_else(|| format!("spec.secret: {named} has neither `password` nor `identity`"))?;
+        let user = text("username").transpose()?.unwrap_or_else(|| "git".to_owned());
+        Ok(Auth::Password { user, password })
+    }
+
+    /// The present settings of a source's follower.
+    fn input_of(&self, view: &View, spec: &GitSourceSpec) -> SourceInput {
+        let named = spec.secret.as_deref().and_then(|named| named.split_once('/'));
+        let key = named.map(|(namespace, name)| Key::of::<Secret>(namespace, name));
+        let object = key.and_then(|key| view.object(&key)).map(|object| self.opener.open(object));
+        let secret = object.as_ref().and_then(|object| object.view::<Secret>());
+        let data = secret.and_then(|secret| secret.data.clone());
+        let data = data.map(|data| data.into_iter().map(|(name, bytes)| (name, bytes.0)).collect());
+        SourceInput { spec: spec.clone(), secret: data }
+    }
+
+    /// Deletes the file in which earlier releases kept the key of a source.
+    fn remove_key(&self, name: &str) -> std::io::Result<()> {
+        std::fs::remove_file(self.dir.join(format!("{name}.key"))).or_else(absent)
+    }
+
+    fn remove(&self, name: &str) -> std::io::Result<()> {
+        self.remove_key(name)?;
+        // The other repositories that the source built on are beside its mirror.
+        std::fs::remove_dir_all(self.dir.join(format!("{name}.git.bases"))).or_else(absent)?;
+        std::fs::remove_dir_all(self.dir.join(format!("{name}.git"))).or_else(absent)
+    }
+
+    /// Writes the reason why a source cannot be followed into its status, unless the status has it
+    /// already.
+    async fn write_status(&self, name: &str, spec: &GitSourceSpec, why: &str) {
+        if !self.store.is_leader() {
+            return;
+        }
+        let result = Err(("InvalidConfiguration", why.to_owned()));
+        let command = tell_source(&self.store.view(), (name, spec), None, result, clock::now());
+        let Ok(Some(write)) = command else { return };
+        if let Err(error) = self.store.propose(vec![write]).await {
+            tracing::warn!(event = "source status not written", source = name, %error);
+        }
+    }
+}
+
+fn absent(error: std::io::Error) -> std::io::Result<()> {
+    match error.kind() {
+        std::io::ErrorKind::NotFound => Ok(()),
+        _ => Err(error),
+    }
+}

@@ -1,0 +1,6 @@
+//! Step 6: reports results, in the status of each GitSource and in Git (the status branch and notes
+//! on commits).
+
+pub(crate) mod recall;
+mod source_status;
+pub(crate) mod status_writer;

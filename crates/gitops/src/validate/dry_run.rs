@@ -1,0 +1,22 @@
+//! Validates a candidate against the quota and a copy of State, without proposing it.
+
+use controllers::delivery::{intake, intake::Candidate};
+use model::Problem;
+use state::View;
+
+use crate::source::SourceSync;
+
+impl SourceSync {
+    /// All problems for which a candidate would be refused, except the objections of webhooks.
+    pub(crate) fn validate(&self, view: &View, candidate: &Candidate) -> Vec<Problem> {
+        if !candidate.problems.is_empty() {
+            return candidate.problems.clone();
+        }
+        let quota =
+            self.store.quota().refusal_of_commit(view, &candidate.wanted, &candidate.deletes);
+        match quota {
+            Some(message) => vec![Problem { message, ..Problem::default() }],
+            None => intake::trial(view, candidate),
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The first commit of a repository, which `mainstay bootstrap` makes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use git::{Message, Mirror};
+use model::CommitId;
+
+use crate::status::status_writer;
+
+/// A reference that only mainstay uses: a push to it proves the right to write without changing a
+/// branch.
+const NOTES_REFERENCE: &str = "refs/notes/mainstay-bootstrap";
+
+/// The text of the note on that reference.
+const NOTE: &str = "A cluster of mainstay follows this branch.\n";
+
+/// The commit with which a cluster begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FirstCommit {
+    /// The tip of the branch.
+    pub commit: CommitId,
+    /// Whether this call created the commit.
+    pub made: bool,
+}
+
+/// Creates the desired branch with `files` unless it exists, and checks that the remote accepts
+/// pushes. Blocks.
+pub fn first_commit(
+    mirror: &Mirror,
+    files: &BTreeMap<String, Option<Vec<u8>>>,
+    within: Duration,
+) -> git::Result<FirstCommit> {
+    let message = Message {
+        subject: "Begin what the cluster runs".to_owned(),
+        trailers: vec![("Via".to_owned(), "mainstay bootstrap".to_owned())],
+        ..Message::default()
+    };
+    let us = status_writer::committer();
+    let (commit, made) = mirror.begin(files, &message, (&us, &us), within)?;
+    let note = BTreeMap::from([(commit.clone(), NOTE.to_owned())]);
+    mirror.write_notes(NOTES_REFERENCE, &note, &us, within)?;
+    Ok(FirstCommit { commit, made })
+}

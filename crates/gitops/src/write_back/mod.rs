@@ -1,0 +1,8 @@
+//! Commits that the cluster makes: API writes, rollbacks, promotions and approvals.
+
+pub(crate) mod bootstrap;
+pub(crate) mod commit;
+mod promotion;
+pub(crate) mod repository;
+pub(crate) mod rollback;
+pub(crate) mod unpushed;

@@ -1,0 +1,78 @@
+//! The commits of `mainstay promote` and `mainstay approve`.
+
+use apiserver::{Failure, Peer};
+use controllers::delivery::approval::approval;
+use git::Message;
+use kinds::Commit;
+use model::CommitId;
+
+use crate::{
+    clock,
+    error::api_failure,
+    plan::{preview::PlanMode, revision::GIT_TIMEOUT},
+    source::SourceSync,
+    status::status_writer,
+};
+
+impl SourceSync {
+    /// Merges a revision into the desired branch, unless the cluster would refuse the result.
+    pub async fn promote(&self, revision: String, who: Peer) -> Result<CommitId, Failure> {
+        let tip = self.resolve(revision.clone()).await?;
+        let plan = self.plan_commit(tip.clone(), PlanMode::Merged).await?;
+        if !plan.problems.is_empty() {
+            let text = format!("{revision} cannot be promoted");
+            return Err(Failure::invalid(&text, plan.problems));
+        }
+        let author = person(&who);
+        let message = Message {
+            subject: format!("Promote {revision}"),
+            body: format!("This merges commit {tip}."),
+            trailers: vec![("Via".to_owned(), "mainstay promote".to_owned())],
+        };
+        let mirror = self.mirror.clone();
+        let push = move || {
+            mirror.promote(&tip, &message, &author, &status_writer::committer(), GIT_TIMEOUT)
+        };
+        let pushed = tokio::task::spawn_blocking(push).await;
+        let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
+        Ok(pushed.map_err(|e| api_failure(&e))?.commit)
+    }
+
+    /// Lets the newest commit through, if it only waits for an approval.
+    pub async fn approve(
+        &self,
+        commit: CommitId,
+        reason: String,
+        who: Peer,
+    ) -> Result<CommitId, Failure> {
+        let view = self.store.view();
+        let known = view.get::<Commit>("", commit.as_str());
+        let unseen = || Failure::not_found(format!("the cluster has not seen the commit {commit}"));
+        let status = known.ok_or_else(unseen)?.status.clone();
+        let (mirror, author) = (self.mirror.clone(), person(&who));
+        let push = move || {
+            let facts = mirror.reader()?.commit(&commit)?;
+            let Some(mut trailers) = approval(&status, &facts.trailers, &reason) else {
+                let what = format!("commit {commit}");
+                let reason = "does not wait for an approval".to_owned();
+                return Err(git::Error::Argument { what, reason });
+            };
+            trailers.push(("Via".to_owned(), "mainstay approve".to_owned()));
+            let message = Message {
+                subject: format!("Approve \"{}\"", facts.subject),
+                body: format!("{reason}\n\nThis lets commit {commit} through."),
+                trailers,
+            };
+            mirror.approve(&commit, &message, &author, &status_writer::committer(), GIT_TIMEOUT)
+        };
+        let pushed = tokio::task::spawn_blocking(push).await;
+        let pushed = pushed.map_err(|e| Failure::internal(e.to_string()))?;
+        Ok(pushed.map_err(|e| api_failure(&e))?.commit)
+    }
+}
+
+/// The caller as the author of a commit.
+fn person(who: &Peer) -> git::Person {
+    let email = format!("{}@mainstay", who.user.replace(':', "."));
+    git::Person { name: who.user.clone(), email, at: clock::now() }
+}

@@ -1,0 +1,237 @@
+//! The mirror of a source as the [`Repository`] in which rollbacks and rebases are built.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, PoisonError},
+};
+
+use controllers::delivery::{
+    repository::{GitCommit, Repository, RepositoryError},
+    rollback::Rollback,
+    unpushed,
+};
+use git::{Message, Mirror, Person};
+use kinds::GitSourceSpec;
+use model::{CommitId, FileChanges, Key};
+use render::{Manifests, edit::Edit};
+use sops::Keyring;
+use state::{Quota, View};
+
+use super::{commit, commit::EditBase};
+use crate::{
+    clock,
+    error::Error,
+    render::cache::RenderedCommit,
+    source::{SourceSync, bases_of},
+    status::status_writer,
+};
+
+/// The mirror of one source, for a thread that may block.
+pub(crate) struct SourceRepository {
+    pub(crate) mirror: Arc<Mirror>,
+    pub(crate) view: View,
+    source: String,
+    spec: GitSourceSpec,
+    keyring: Arc<Keyring>,
+    quota: Quota,
+    /// The commit that was rendered last, from which the next one costs only its changes.
+    rendered: Option<RenderedCommit>,
+    /// Whether a commit was asked for that the mirror does not have.
+    pub(crate) lacks_commit: bool,
+}
+
+impl SourceSync {
+    /// Runs `work` on the mirror, which has the unpushed commits of `view`.
+    pub(crate) async fn in_repository<T: Send + 'static>(
+        &self,
+        view: &View,
+        work: impl FnOnce(&mut SourceRepository) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut repository = SourceRepository {
+            mirror: self.mirror.clone(),
+            view: view.clone(),
+            source: self.name.clone(),
+            spec: self.current_spec(),
+            keyring: self.keyring.clone(),
+            quota: self.store.quota(),
+            rendered: self.render_cache.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            lacks_commit: false,
+        };
+        let work = move || {
+            load_unpushed(&repository.mirror, &repository.view, &repository.source)?;
+            Ok(work(&mut repository))
+        };
+        tokio::task::spawn_blocking(work).await?
+    }
+}
+
+/// Puts the unpushed commits of a source into a mirror that lacks them, because another server made
+/// them.
+pub(crate) fn load_unpushed(mirror: &Mirror, view: &View, source: &str) -> git::Result<()> {
+    let head = view.head_of(source).filter(|_| unpushed::of(view, source).is_some());
+    let Some(head) = head else { return Ok(()) };
+    if mirror.has(&head.commit)? {
+        return Ok(());
+    }
+    match unpushed::pack(view, source).map(|pack| mirror.take_pack(&pack)) {
+        // The branch must stay usable: the commits are dropped when they turn out to be missing.
+        Some(Err(error @ git::Error::Argument { .. })) => {
+            tracing::warn!(event = "unpushed commits are damaged", source, %error);
+            Ok(())
+        }
+        result => result.unwrap_or(Ok(())),
+    }
+}
+
+impl SourceRepository {
+    /// Whether the mirror has the unpushed commits of the source and the commit below them.
+    pub(crate) fn has_unpushed(&self) -> git::Result<bool> {
+        let head = self.view.head_of(&self.source).map(|head| head.commit.clone());
+        let mut commits = head.into_iter().chain(unpushed::base(&self.view, &self.source));
+        commits.try_fold(true, |all, commit| Ok(all && self.mirror.has(&commit)?))
+    }
+
+    /// Stores the commit of a rollback.
+    pub(crate) fn commit_rollback(
+        &self,
+        rollback: &Rollback,
+        author: &Person,
+    ) -> git::Result<CommitId> {
+        let message = Message::from_text(&rollback.message)?;
+        self.mirror.commit(
+            &rollback.parent,
+            &rollback.files,
+            &message,
+            author,
+            &status_writer::committer(),
+        )
+    }
+
+    /// Runs `work` with the rendered files of a commit, or with no files.
+    pub(crate) fn with_edit_base<T>(
+        &mut self,
+        commit: Option<&CommitId>,
+        work: impl FnOnce(&EditBase<'_>) -> T,
+    ) -> Result<T, Error> {
+        let known = match commit {
+            Some(commit) => self.render(commit)?,
+            None => RenderedCommit::nothing(&commit::no_commit()),
+        };
+        Ok(work(&EditBase {
+            reader: &self.mirror.reader()?,
+            known: &known,
+            view: &self.view,
+            spec: &self.spec,
+            keyring: &self.keyring,
+            quota: self.quota,
+            now: clock::now(),
+            begins: commit.is_none(),
+        }))
+    }
+
+    fn render(&mut self, commit: &CommitId) -> Result<RenderedCommit, Error> {
+        let with = (&*self.keyring, bases_of(&self.mirror, &self.view, &self.source));
+        let open = || self.mirror.reader();
+        let before = self.rendered.clone();
+        let rendered = RenderedCommit::read_from(&open, commit, &self.spec.path, before, with)?;
+        Ok(self.rendered.insert(rendered).clone())
+    }
+
+    fn checked<T>(&mut self, result: Result<T, impl Into<Error>>) -> Result<T, RepositoryError> {
+        result.map_err(|error| {
+            let error = error.into();
+            self.lacks_commit |= matches!(error, Error::Git(git::Error::Unknown { .. }));
+            RepositoryError(error.to_string())
+        })
+    }
+
+    fn read<T>(
+        &mut self,
+        read: impl FnOnce(git::Reader) -> git::Result<T>,
+    ) -> Result<T, RepositoryError> {
+        self.checked(self.mirror.reader().and_then(read))
+    }
+}
+
+impl Repository for SourceRepository {
+    fn commit(&mut self, id: &CommitId) -> Result<GitCommit, RepositoryError> {
+        let git::Commit { id, parents, subject, trailers, .. } = self.read(|r| r.commit(id))?;
+        Ok(GitCommit { id, parent: parents.into_iter().next(), subject, trailers })
+    }
+
+    fn contains(&mut self, later: &CommitId, earlier: &CommitId) -> Result<bool, RepositoryError> {
+        self.read(|reader| reader.contains(later, earlier))
+    }
+
+    fn changed_files(
+        &mut self,
+        from: &CommitId,
+        to: &CommitId,
+    ) -> Result<BTreeSet<String>, RepositoryError> {
+        self.read(|reader| reader.changed_paths(from, to))
+    }
+
+    fn merge_file(
+        &mut self,
+        path: &str,
+        base: &CommitId,
+        ours: &CommitId,
+        theirs: &CommitId,
+    ) -> Result<Option<Vec<u8>>, RepositoryError> {
+        let merged = self.read(|reader| reader.merge_file(path, base, ours, theirs))?;
+        // A checksum covers all values of a sealed file, and would not fit the merged ones.
+        Ok(merged.filter(|bytes| !render::sealed::is_sealed(bytes)))
+    }
+
+    fn scratch(
+        &mut self,
+        parent: &CommitId,
+        changes: &FileChanges,
+    ) -> Result<CommitId, RepositoryError> {
+        self.checked(self.mirror.scratch(parent, changes))
+    }
+
+    fn recommit(
+        &mut self,
+        original: &CommitId,
+        parent: &CommitId,
+        files: &CommitId,
+    ) -> Result<CommitId, RepositoryError> {
+        let original = self.read(|reader| reader.commit(original))?;
+        let message = Message::from_text(&format!("{}\n\n{}", original.subject, original.body));
+        let commit = |message| {
+            self.mirror.commit(
+                parent,
+                files,
+                &message,
+                &original.author,
+                &status_writer::committer(),
+            )
+        };
+        let commit = message.and_then(commit);
+        self.checked(commit)
+    }
+
+    fn manifests(&mut self, commit: &CommitId) -> Result<Manifests, RepositoryError> {
+        let rendered = self.render(commit).and_then(|rendered| match rendered.waits() {
+            Some(problem) => Err(Error::Base(problem.clone())),
+            None => Ok(rendered.manifests().clone()),
+        });
+        self.checked(rendered)
+    }
+
+    fn edit(
+        &mut self,
+        commit: &CommitId,
+        key: &Key,
+        edit: &Edit,
+    ) -> Result<Option<FileChanges>, RepositoryError> {
+        let source = self.source.clone();
+        let edited = self.with_edit_base(Some(commit), |edit_base| {
+            commit::edit_object(edit_base, &source, key, edit)
+        });
+        let edited = self.checked(edited)?;
+        let skipped = |why: &_| tracing::info!(event = "object not edited", %key, ?why);
+        Ok(edited.inspect_err(skipped).ok())
+    }
+}
