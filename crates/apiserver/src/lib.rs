@@ -5,7 +5,7 @@
 //! functions of the server. Out: [`routers`] for the port with TLS and the port without TLS.
 //! `server` serves them, and an agent serves the [`metrics_router`]; the clients are `cli` and
 //! kubectl. Never here: the decisions of controllers, and access to the log other than through
-//! [`Backend::propose`].
+//! [`StoreBackend::propose`].
 //!
 //! | path | users | answer |
 //! |---|---|---|
@@ -34,6 +34,7 @@ mod aggregation;
 mod audit;
 mod authn;
 mod authz;
+mod backend;
 mod caller;
 mod changes;
 pub mod cli_routes;
@@ -71,16 +72,13 @@ use std::{
 
 use axum::{
     Router,
-    body::Bytes,
     extract::{DefaultBodyLimit, Request, State},
-    http::HeaderMap,
-    middleware::{self, Next},
+    middleware,
+    middleware::Next,
     response::{IntoResponse, Response},
     routing::{get, post},
 };
 use futures_util::{FutureExt, future::BoxFuture};
-use serde_json::Value;
-use tokio::sync::watch;
 use tower::{Service, ServiceExt};
 
 pub use ::admission::join_token::is_same;
@@ -92,6 +90,10 @@ pub use aggregation::{
     route as extension_for,
 };
 pub use audit::{Audit, AuditLevel, AuditSettings, Deed};
+pub use backend::{
+    Backend, ExtensionProxy, GitOpsBackend, HealthBackend, NodeProxy, SchedulerBackend,
+    SecretsBackend, StoreBackend, TokenBackend,
+};
 pub use caller::{Peer, User};
 pub use cli_routes::RollbackRequest;
 pub use failure::{Cause, Details, Failure};
@@ -106,195 +108,11 @@ pub use resources::{Draft, NO_KEY, WriteRequest, Writes};
 pub use streams::connect_to_service;
 pub use top::usage;
 
-use kinds::ExtensionServer;
-use model::{CommitId, CommitName, NodeName, Object, Timestamp};
-use report::{BranchLine, LogFacts, NodeVerdict, PlanReport, RebalanceReport, Sample};
-use state::{Command, Outcome, View};
-use webhooks::WebhookCaller;
+use state::View;
 
 /// Most bytes of a request's body. Git hosts send descriptions of whole pushes, of which the server
 /// needs only a small part. A body is read, but never parsed, before its signature is checked.
 pub const BODY_BYTES_MAX: usize = 2 << 20;
-
-/// The functions of the server for the API. Everything that follows from State comes from the view;
-/// these functions do the rest.
-pub trait Backend: WebhookCaller + 'static {
-    /// The newest view, now and whenever it changes.
-    fn views(&self) -> watch::Receiver<View>;
-
-    /// The state of the log.
-    fn log(&self) -> LogFacts;
-
-    /// The state of the log, and which servers answer the leader.
-    fn servers(&self) -> BoxFuture<'_, LogFacts> {
-        std::future::ready(self.log()).boxed()
-    }
-
-    /// The checks that a server must pass to answer requests.
-    fn checks(&self) -> BoxFuture<'_, Vec<Check>>;
-
-    /// The server's clock.
-    fn now(&self) -> Timestamp;
-
-    /// The metrics that do not follow from State: counters of this server.
-    fn samples(&self) -> Vec<Sample>;
-
-    /// For each node, the reason why a waiting pod cannot run there.
-    fn verdicts(&self, view: &View, pod: &Object) -> Vec<NodeVerdict>;
-
-    /// The pods that would run better on other nodes; with `singles`, also pods that are the only
-    /// pod of their workload.
-    fn moves(&self, view: &View, singles: bool) -> RebalanceReport;
-
-    /// Whether `commit` is an ancestor of `of`, or the same commit. False when this server does not
-    /// have one of the commits.
-    fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool>;
-
-    /// The effect of a revision of the source's repository: as it is, or merged into the running
-    /// commit.
-    fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>>;
-
-    /// What a commit of the main source changed against its parent.
-    fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        let text = format!("this server has no files of {commit}");
-        std::future::ready(Err(Failure::not_found(text))).boxed()
-    }
-
-    /// The pushed branches that could be merged into what runs, with their plans.
-    fn branches(&self) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
-        std::future::ready(Ok(Vec::new())).boxed()
-    }
-
-    /// The effect of a push that is on its way to the source's repository: from `old` (`None` when
-    /// the branch is new) to `new`; `pack` has the objects that `old` lacks.
-    fn receive(
-        &self,
-        old: Option<CommitId>,
-        new: CommitId,
-        pack: Bytes,
-    ) -> BoxFuture<'_, Result<PlanReport, Failure>>;
-
-    /// The effect of files in a working tree: `new` is a commit that only the client has, and
-    /// `pack` has the objects that `old` lacks; as it is, or merged into the running commit.
-    fn compare(
-        &self,
-        old: Option<CommitId>,
-        new: CommitId,
-        pack: Bytes,
-        merged: bool,
-    ) -> BoxFuture<'_, Result<PlanReport, Failure>>;
-
-    /// Previews or performs a rollback of the main source.
-    fn rollback(
-        &self,
-        request: RollbackRequest,
-    ) -> BoxFuture<'_, Result<cli_routes::RollbackReport, Failure>>;
-
-    /// Brings a revision into the desired branch: fast-forward if possible, otherwise by a merge
-    /// whose author is `who`. Returns the newest commit of the branch.
-    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>>;
-
-    /// Lets the newest commit of the desired branch through, which waits for the word of a person,
-    /// by an empty commit on top of it. Returns the commit's id.
-    fn approve(
-        &self,
-        commit: CommitId,
-        reason: String,
-        who: Peer,
-    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        let text = format!("{} cannot approve {commit} here: {reason}", who.user);
-        std::future::ready(Err(Failure::conflict(text))).boxed()
-    }
-
-    /// Turns a write into a commit: edits the file, proves that no other object changes, pushes the
-    /// commit and admits it. Returns the commit once this server's View shows it, or the head when
-    /// the files already have the written content.
-    fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>>;
-
-    /// The effect of a write on the object's file; nothing is pushed.
-    fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<Draft, CommitFailure>>;
-
-    /// Handles the message of a Git host about a push; returns whether the pushed repository is a
-    /// source. The signature is checked before the body is parsed.
-    fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>>;
-
-    /// Sends a request to a node's agent and returns the answer, also when its status is an error.
-    /// After a switch of protocols, the answer carries the connection ([`hyper::upgrade::on`]).
-    /// Fails when the node is not known or does not answer.
-    fn ask(&self, node: NodeName, request: Request) -> BoxFuture<'_, Result<Response, Failure>>;
-
-    /// Sends a request to an extension server as the front proxy, and returns the answer as
-    /// [`ask`](Self::ask) does.
-    fn ask_extension<'a>(
-        &'a self,
-        server: &'a ExtensionServer,
-        _request: Request,
-    ) -> BoxFuture<'a, Result<Response, Failure>> {
-        let text = format!("this server does not reach {}", server.host());
-        std::future::ready(Err(Failure::unavailable(text))).boxed()
-    }
-
-    /// The resources of the extension servers that answer this server.
-    fn catalog(&self) -> Arc<Catalog> {
-        Arc::default()
-    }
-
-    /// A page about this server's own machine, in the form of the kubelet.
-    fn own_page(&self, request: Request) -> BoxFuture<'_, Result<Response, Failure>> {
-        let text = format!("{} is not a page of this server", request.uri().path());
-        std::future::ready(Err(Failure::not_found(text))).boxed()
-    }
-
-    /// Appends commands to the log, through the leader, and returns their outcomes once this
-    /// server's View shows them.
-    fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, Failure>>;
-
-    /// Waits until this server's View shows every write that any server acknowledged before the
-    /// call.
-    fn barrier(&self) -> BoxFuture<'_, Result<(), Failure>>;
-
-    /// The default for writes, for namespaces that do not set their own.
-    fn writes(&self) -> Writes;
-
-    /// The audit log; off unless it is configured.
-    fn audit(&self) -> Audit {
-        Audit::off()
-    }
-
-    /// An object with plain values, for users who may read it. An object that is not sealed, or
-    /// cannot be opened here, is returned as it is.
-    fn opened(&self, object: &Object) -> Object {
-        object.clone()
-    }
-
-    /// Whether the data key of a sealed object is not bound to the object's namespace.
-    fn needs_resealing(&self, _object: &Object) -> bool {
-        false
-    }
-
-    /// The recipients for values that this server must be able to open: `age1…`.
-    fn recipients(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Random bits that cannot be guessed, for names and for ids of requests.
-    fn random(&self) -> u128;
-
-    /// A token with these claims, signed with the cluster's key.
-    fn sign_token(&self, claims: &[u8]) -> Result<String, Failure>;
-
-    /// The claims of a token that the cluster's key has signed; `None` for every other text.
-    fn open_token(&self, token: &str) -> Option<Vec<u8>>;
-
-    /// The user that an ID token of a configured identity provider names; `None` for every other
-    /// text.
-    fn log_in<'a>(&'a self, _token: &'a str) -> BoxFuture<'a, Option<User>> {
-        std::future::ready(None).boxed()
-    }
-
-    /// The public keys that verify the cluster's tokens, as JSON Web Keys (RFC 7517).
-    fn token_keys(&self) -> Vec<Value>;
-}
 
 /// The state that handlers share.
 #[derive(Clone)]

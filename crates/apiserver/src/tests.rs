@@ -229,35 +229,57 @@ impl WebhookCaller for Fake {
     }
 }
 
-impl Backend for Fake {
+impl crate::StoreBackend for Fake {
     fn views(&self) -> watch::Receiver<View> {
         self.views.subscribe()
     }
+
+    fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, Failure>> {
+        std::future::ready(Ok(self.apply(commands))).boxed()
+    }
+
+    fn barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        let failure = self.is_behind.then(|| Failure::unavailable("behind the leader"));
+        std::future::ready(failure.map_or(Ok(()), Err)).boxed()
+    }
+
+    fn writes(&self) -> Writes {
+        self.writes
+    }
+}
+
+impl crate::HealthBackend for Fake {
     fn log(&self) -> LogFacts {
         LogFacts { role: "leader".into(), term: 3, ..LogFacts::default() }
     }
+
     fn checks(&self) -> BoxFuture<'_, Vec<Check>> {
         let source = Check { name: "source", failed: self.broken.clone() };
         std::future::ready(vec![Check { name: "log", failed: None }, source]).boxed()
     }
-    fn now(&self) -> Timestamp {
-        Timestamp(START + 90_000)
-    }
+
     fn samples(&self) -> Vec<Sample> {
         vec![Sample::new("mainstay_driver_rounds_total", &[], 7.0)]
     }
+}
+
+impl crate::SchedulerBackend for Fake {
     fn verdicts(&self, _view: &View, _pod: &Object) -> Vec<NodeVerdict> {
         vec![NodeVerdict { node: "n1".into(), reason: "Insufficient cpu".into() }]
     }
+
     fn moves(&self, _: &View, singles: bool) -> report::RebalanceReport {
         let unready = vec![format!("singles: {singles}")];
         report::RebalanceReport { unready, ..report::RebalanceReport::default() }
     }
+}
 
+impl crate::GitOpsBackend for Fake {
     fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool> {
         self.note(format!("contains {} {}", of.short(), commit.short()));
         async { false }.boxed()
     }
+
     fn plan(&self, revision: String, _: bool) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         async move {
             assert_ne!(revision, "panic", "this test panics");
@@ -272,6 +294,7 @@ impl Backend for Fake {
         }
         .boxed()
     }
+
     fn receive(
         &self,
         old: Option<CommitId>,
@@ -282,6 +305,7 @@ impl Backend for Fake {
         self.note(format!("receive {old:?} {} of {} bytes", new.short(), pack.len()));
         async { Ok(PlanReport::default()) }.boxed()
     }
+
     fn compare(
         &self,
         old: Option<CommitId>,
@@ -293,10 +317,7 @@ impl Backend for Fake {
         self.note(format!("compare {old:?} {} of {bytes} bytes, merged {merged}", new.short()));
         async { Ok(PlanReport::default()) }.boxed()
     }
-    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.note(format!("promote {revision} by {}", who.user));
-        async { Err(Failure::conflict("a.yaml: both changed it")) }.boxed()
-    }
+
     fn rollback(
         &self,
         request: crate::RollbackRequest,
@@ -307,11 +328,12 @@ impl Backend for Fake {
         }
         .boxed()
     }
-    fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<crate::Draft, CommitFailure>> {
-        self.note(format!("draft of {}", request.key));
-        let (file, patch) = ("shop/a.yaml".to_owned(), "+a: 1\n".to_owned());
-        std::future::ready(Ok(crate::Draft { file, patch })).boxed()
+
+    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        self.note(format!("promote {revision} by {}", who.user));
+        async { Err(Failure::conflict("a.yaml: both changed it")) }.boxed()
     }
+
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
         let WriteRequest { key, before, after, author, via, adopt: _ } = request;
         let text = |value: &Option<Value>| value.as_ref().map_or("-".to_owned(), Value::to_string);
@@ -322,6 +344,13 @@ impl Backend for Fake {
         self.adopt(&key, after);
         std::future::ready(Ok(CommitId::parse(SECOND).unwrap())).boxed()
     }
+
+    fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<crate::Draft, CommitFailure>> {
+        self.note(format!("draft of {}", request.key));
+        let (file, patch) = ("shop/a.yaml".to_owned(), "+a: 1\n".to_owned());
+        std::future::ready(Ok(crate::Draft { file, patch })).boxed()
+    }
+
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>> {
         let signed = headers.contains_key("x-hub-signature-256");
         self.note(format!("hook of {} bytes", body.len()));
@@ -330,44 +359,10 @@ impl Backend for Fake {
         }
         .boxed()
     }
-    fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, Failure>> {
-        std::future::ready(Ok(self.apply(commands))).boxed()
-    }
-    fn barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        let failure = self.is_behind.then(|| Failure::unavailable("behind the leader"));
-        std::future::ready(failure.map_or(Ok(()), Err)).boxed()
-    }
-    fn writes(&self) -> Writes {
-        self.writes
-    }
-    fn audit(&self) -> Audit {
-        self.audit.clone()
-    }
-    fn random(&self) -> u128 {
-        let mut drawn = self.drawn.lock().unwrap();
-        *drawn += 1;
-        *drawn << 64 | *drawn
-    }
-    fn sign_token(&self, claims: &[u8]) -> Result<String, Failure> {
-        Ok(self.token_key.sign(claims).unwrap())
-    }
-    fn open_token(&self, token: &str) -> Option<Vec<u8>> {
-        self.token_key.open(token)
-    }
-    fn token_keys(&self) -> Vec<Value> {
-        vec![self.token_key.public()]
-    }
-    fn ask_extension<'a>(
-        &'a self,
-        server: &'a kinds::ExtensionServer,
-        request: Request<Body>,
-    ) -> BoxFuture<'a, Result<Response<Body>, Failure>> {
-        self.ask(NodeName::new(&server.host()), request)
-    }
-    fn catalog(&self) -> Arc<crate::Catalog> {
-        self.catalog.lock().unwrap().clone()
-    }
-    fn ask(
+}
+
+impl crate::NodeProxy for Fake {
+    fn send_to_node(
         &self,
         node: NodeName,
         request: Request<Body>,
@@ -380,6 +375,51 @@ impl Backend for Fake {
             "node": {"cpuNano": 250000000, "memoryBytes": 1073741824}, "containers": []}"#;
         let text = if request.uri().path() == "/usage" { usage } else { "one\ntwo\n" };
         async move { Ok(Response::new(Body::from(text))) }.boxed()
+    }
+}
+
+impl crate::ExtensionProxy for Fake {
+    fn send_to_extension<'a>(
+        &'a self,
+        server: &'a kinds::ExtensionServer,
+        request: Request<Body>,
+    ) -> BoxFuture<'a, Result<Response<Body>, Failure>> {
+        crate::NodeProxy::send_to_node(self, NodeName::new(&server.host()), request)
+    }
+
+    fn catalog(&self) -> Arc<crate::Catalog> {
+        self.catalog.lock().unwrap().clone()
+    }
+}
+
+impl crate::SecretsBackend for Fake {}
+
+impl crate::TokenBackend for Fake {
+    fn sign_token(&self, claims: &[u8]) -> Result<String, Failure> {
+        Ok(self.token_key.sign(claims).unwrap())
+    }
+
+    fn open_token(&self, token: &str) -> Option<Vec<u8>> {
+        self.token_key.open(token)
+    }
+
+    fn token_keys(&self) -> Vec<Value> {
+        vec![self.token_key.public()]
+    }
+}
+
+impl Backend for Fake {
+    fn now(&self) -> Timestamp {
+        Timestamp(START + 90_000)
+    }
+
+    fn audit(&self) -> Audit {
+        self.audit.clone()
+    }
+    fn random(&self) -> u128 {
+        let mut drawn = self.drawn.lock().unwrap();
+        *drawn += 1;
+        *drawn << 64 | *drawn
     }
 }
 

@@ -164,7 +164,7 @@ pub async fn usage(
 ) -> BTreeMap<NodeName, NodeUsage> {
     let one = |node: NodeName| async move {
         let request = Request::get("/usage").body(Body::empty()).ok()?;
-        let response = backend.ask(node.clone(), request).await.ok()?;
+        let response = backend.send_to_node(node.clone(), request).await.ok()?;
         if response.status() != StatusCode::OK {
             return None;
         }

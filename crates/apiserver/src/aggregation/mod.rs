@@ -73,7 +73,7 @@ pub(crate) async fn proxy(
     let client = wants_upgrade.then(|| hyper::upgrade::on(&mut request));
     let user = request.extensions().get::<User>().cloned().ok_or_else(unauthorized)?;
     let request = identity::on_behalf_of(&user, request)?;
-    let mut answer = api.backend.ask_extension(server, request).await?;
+    let mut answer = api.backend.send_to_extension(server, request).await?;
     let bad_gateway = |what: &str| {
         let text = format!("the extension server for {} {what}", server.path());
         Failure::of(StatusCode::BAD_GATEWAY, "InternalError", text)

@@ -2,7 +2,7 @@
 //!
 //! The server gets the manifests of the object before and after the write
 //! ([`kinds::as_manifest()`]), finds the file, checks that the changed file yields the wanted
-//! object, and pushes the commit ([`Backend::commit`](crate::Backend::commit),
+//! object, and pushes the commit ([`commit`](crate::GitOpsBackend::commit),
 //! docs/adr/0021-writes-become-commits.md). The answer is the admitted object, with the fields that
 //! programs keep in it; those fields go into the log.
 

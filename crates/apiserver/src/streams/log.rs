@@ -181,7 +181,7 @@ pub(super) async fn of_pod(
 pub(crate) async fn open(api: &Api, node: NodeName, request: &LogRequest) -> Result<Body, Failure> {
     let mut node_request = Request::new(Body::empty());
     *node_request.uri_mut() = proxy::uri(&request.path())?;
-    let answer = api.backend.ask(node, node_request).await?;
+    let answer = api.backend.send_to_node(node, node_request).await?;
     let status = answer.status();
     if status == StatusCode::OK {
         return Ok(answer.into_body());

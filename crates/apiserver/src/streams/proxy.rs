@@ -77,7 +77,7 @@ pub(super) async fn to_node(
     let node = NodeName::new(resource.name.split(':').next().unwrap_or_default());
     let upgraded = hyper::upgrade::on(&mut request);
     let node_request = outgoing(request, &path, None)?;
-    let mut answer = api.backend.ask(node, node_request).await?;
+    let mut answer = api.backend.send_to_node(node, node_request).await?;
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         relay::join(upgraded, hyper::upgrade::on(&mut answer), held);
         return Ok(answer.map(|_| Body::empty()));
@@ -203,7 +203,7 @@ where
 }
 
 async fn dial(api: &Api, to: &Destination) -> Result<Upgraded, Failure> {
-    dial_by(|node, request| api.backend.ask(node, request), to).await
+    dial_by(|node, request| api.backend.send_to_node(node, request), to).await
 }
 
 /// Opens a connection to a port of a pod, through the agent of the pod's node.

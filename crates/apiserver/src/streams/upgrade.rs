@@ -68,7 +68,7 @@ pub(super) async fn start(
     headers.insert(header::SEC_WEBSOCKET_KEY, key);
     headers.insert(header::SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
     headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(OWN_PROTOCOL));
-    let answer = api.backend.ask(node.clone(), node_request).await?;
+    let answer = api.backend.send_to_node(node.clone(), node_request).await?;
     super::proxy::switched(&node, answer).await
 }
 
@@ -103,7 +103,7 @@ async fn forward(
             node_request.headers_mut().append(name, value.clone());
         }
     }
-    let mut answer = api.backend.ask(node, node_request).await?;
+    let mut answer = api.backend.send_to_node(node, node_request).await?;
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
         let (client, agent) = (hyper::upgrade::on(&mut request), hyper::upgrade::on(&mut answer));
         relay::join(client, agent, held);

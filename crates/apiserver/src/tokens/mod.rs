@@ -4,9 +4,9 @@
 //! ([`grant()`]), the [`Holder`] of claims that the cluster signed ([`holder`]), and the documents
 //! with which other programs verify tokens ([`routes`]). Called by `authn`, by the reviews and by
 //! `resources::token`. The decisions are pure. Never here: signing and verifying
-//! ([`Backend::sign_token`](super::Backend::sign_token),
-//! [`open_token`](super::Backend::open_token)), and storing: a token is valid while the objects
-//! that it is bound to exist.
+//! ([`sign_token`](super::TokenBackend::sign_token),
+//! [`open_token`](super::TokenBackend::open_token)), and storing: a token is valid while the
+//! objects that it is bound to exist.
 
 mod claims;
 mod grant;

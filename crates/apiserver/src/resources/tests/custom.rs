@@ -1,7 +1,7 @@
 //! Custom kinds are served like all other kinds.
 
 use super::*;
-use crate::Backend;
+use crate::StoreBackend;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const PLUMS: &str = "/apis/fruit.example/v1/namespaces/demo/plums";

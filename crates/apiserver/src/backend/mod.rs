@@ -1,0 +1,49 @@
+//! What the API needs from its server: one trait for each concern.
+
+mod extension_proxy;
+mod git_ops;
+mod health;
+mod node_proxy;
+mod scheduling;
+mod secrets;
+mod store;
+mod tokens;
+
+use model::Timestamp;
+
+use crate::{Audit, webhooks::WebhookCaller};
+
+pub use extension_proxy::ExtensionProxy;
+pub use git_ops::GitOpsBackend;
+pub use health::HealthBackend;
+pub use node_proxy::NodeProxy;
+pub use scheduling::SchedulerBackend;
+pub use secrets::SecretsBackend;
+pub use store::StoreBackend;
+pub use tokens::TokenBackend;
+
+/// The functions of the server for the API. Everything that follows from State comes from the view;
+/// these functions do the rest.
+pub trait Backend:
+    StoreBackend
+    + HealthBackend
+    + SchedulerBackend
+    + GitOpsBackend
+    + NodeProxy
+    + ExtensionProxy
+    + SecretsBackend
+    + TokenBackend
+    + WebhookCaller
+    + 'static
+{
+    /// The server's clock.
+    fn now(&self) -> Timestamp;
+
+    /// The audit log; off unless it is configured.
+    fn audit(&self) -> Audit {
+        Audit::off()
+    }
+
+    /// Random bits that cannot be guessed, for names and for ids of requests.
+    fn random(&self) -> u128;
+}

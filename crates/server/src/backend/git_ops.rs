@@ -1,0 +1,196 @@
+//! Plans commits, and makes commits in the repository of the main source.
+
+use apiserver::{
+    CommitFailure, Draft, Failure, GitOpsBackend, Peer, RollbackRequest, WriteRequest,
+    cli_routes::RollbackReport,
+};
+use axum::{body::Bytes, http::HeaderMap};
+use futures_util::{FutureExt, future::BoxFuture};
+use git::hook::HookMessage;
+use gitops::PlanMode;
+use model::{CommitId, CommitName};
+use report::{BranchLine, PlanReport};
+
+use super::Backend;
+use crate::http::leader_client::{News, ask_commit, ask_draft, ask_rollback};
+
+impl GitOpsBackend for Backend {
+    fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool> {
+        let mirror = match of.is_main() {
+            true => Some(self.mirror.clone()),
+            false => self.nudge.sources.mirror(&of.source),
+        };
+        let Some(mirror) = mirror else { return async { false }.boxed() };
+        let ask = move || mirror.reader()?.contains(&of.id, &commit);
+        let answer = tokio::task::spawn_blocking(ask);
+        async move { matches!(answer.await, Ok(Ok(true))) }.boxed()
+    }
+
+    fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+        self.importer.plan_revision(revision, merged).boxed()
+    }
+
+    fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+        async move {
+            let found = self.importer.difference(&commit, &self.store.view()).await;
+            found.map_err(|e| Failure::unavailable(e.to_string()))
+        }
+        .boxed()
+    }
+
+    fn branches(&self) -> BoxFuture<'_, Result<Vec<BranchLine>, Failure>> {
+        let head = self.store.view().head().map(|head| head.commit.clone());
+        let found = gitops::branches(self.mirror.clone(), head, self.store.is_leader());
+        async move { found.await.map_err(|e| Failure::unavailable(e.to_string())) }.boxed()
+    }
+
+    fn receive(
+        &self,
+        old: Option<CommitId>,
+        new: CommitId,
+        pack: Bytes,
+    ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+        self.importer.plan_pack(old, new, pack, PlanMode::Pushed).boxed()
+    }
+
+    fn compare(
+        &self,
+        old: Option<CommitId>,
+        new: CommitId,
+        pack: Bytes,
+        merged: bool,
+    ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
+        let look = if merged { PlanMode::Merged } else { PlanMode::Drafted };
+        self.importer.plan_pack(old, new, pack, look).boxed()
+    }
+
+    fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>> {
+        self.roll_back(request).boxed()
+    }
+
+    fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        self.sync_after(self.importer.promote(revision, who)).boxed()
+    }
+
+    fn approve(
+        &self,
+        commit: CommitId,
+        reason: String,
+        who: Peer,
+    ) -> BoxFuture<'_, Result<CommitId, Failure>> {
+        self.sync_after(self.importer.approve(commit, reason, who)).boxed()
+    }
+
+    fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
+        self.make_commit(request).boxed()
+    }
+
+    fn draft(&self, request: WriteRequest) -> BoxFuture<'_, Result<Draft, CommitFailure>> {
+        self.draft_commit(request).boxed()
+    }
+
+    fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>> {
+        std::future::ready(self.handle_hook(&headers, &body)).boxed()
+    }
+}
+
+impl Backend {
+    /// Creates a commit, on the leader: here or through a request to it.
+    async fn make_commit(&self, request: WriteRequest) -> Result<CommitId, CommitFailure> {
+        let not_now = |why: String| CommitFailure::Unavailable(why);
+        let leader = self.store.roles().borrow().leader.clone();
+        let commit = if self.store.is_leader() {
+            let importer = self.importer.clone();
+            // The task continues if the client disconnects: an unfinished commit would never be
+            // admitted.
+            let made = tokio::spawn(async move { importer.commit(request).await });
+            made.await.map_err(|e| not_now(e.to_string()))??
+        } else {
+            let leader = leader.ok_or_else(|| not_now("no server leads".to_owned()))?;
+            let tls = self.agent_tls.borrow().clone();
+            let answer = ask_commit(tls, &leader, &request).await;
+            answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))??
+        };
+        self.store.barrier().await.map_err(|e| not_now(e.to_string()))?;
+        Ok(commit)
+    }
+
+    /// As [`make_commit`](Self::make_commit), but only computes the commit.
+    async fn draft_commit(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
+        let not_now = |why: String| CommitFailure::Unavailable(why);
+        if self.store.is_leader() {
+            return self.importer.draft(request).await;
+        }
+        let leader = self.store.roles().borrow().leader.clone();
+        let leader = leader.ok_or_else(|| not_now("no server leads".to_owned()))?;
+        let tls = self.agent_tls.borrow().clone();
+        let answer = ask_draft(tls, &leader, &request).await;
+        answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))?
+    }
+
+    /// Previews or performs a rollback, on the leader.
+    async fn roll_back(&self, mut request: RollbackRequest) -> Result<RollbackReport, Failure> {
+        if let Some(revision) = request.revision.take() {
+            request.revision = Some(self.importer.resolve(revision).await?.to_string());
+        }
+        let result = if self.store.is_leader() {
+            // The task continues if the client disconnects.
+            let importer = self.importer.clone();
+            let task = tokio::spawn(async move { importer.rollback(request).await });
+            task.await.map_err(|e| Failure::internal(e.to_string()))?
+        } else {
+            let leader = self.store.roles().borrow().leader.clone();
+            let leader = leader.ok_or_else(|| Failure::unavailable("no server leads"))?;
+            let tls = self.agent_tls.borrow().clone();
+            let answer = ask_rollback(tls, &leader, &request).await;
+            answer.map_err(|e| Failure::unavailable(format!("the leader did not answer: {e:#}")))?
+        };
+        self.nudge.send(News::All);
+        result.map_err(|failure| match failure {
+            CommitFailure::Refused(problems) => {
+                Failure::invalid("the rollback would be rejected", problems)
+            }
+            CommitFailure::Unavailable(why) => Failure::unavailable(why),
+            CommitFailure::Forbidden(why) | CommitFailure::OverQuota(why) => Failure::conflict(why),
+            other => Failure::internal(format!("{other:?}")),
+        })
+    }
+
+    /// Waits for a push, and requests a sync if it succeeded.
+    async fn sync_after(
+        &self,
+        push: impl Future<Output = Result<CommitId, Failure>>,
+    ) -> Result<CommitId, Failure> {
+        let commit = push.await?;
+        self.nudge.send(News::All);
+        Ok(commit)
+    }
+
+    fn handle_hook(&self, headers: &HeaderMap, body: &Bytes) -> Result<bool, Failure> {
+        let secret = self.hook_secret.as_deref().ok_or_else(|| {
+            Failure::not_found("no hook is set up; set source.hookSecretFile to a shared secret")
+        })?;
+        let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+        let reference = self.mirror.followed();
+        match git::hook::judge(secret, header, body, reference.as_deref()) {
+            HookMessage::Look => {
+                self.nudge.send(News::All);
+                Ok(true)
+            }
+            HookMessage::Branch => {
+                self.nudge.send(News::Branches);
+                Ok(true)
+            }
+            HookMessage::Elsewhere => {
+                // Another source may follow that branch.
+                self.nudge.send(News::Sources);
+                Ok(false)
+            }
+            HookMessage::Unsigned => {
+                Err(Failure::unauthorized("the delivery carries no signature"))
+            }
+            HookMessage::Forged => Err(Failure::forbidden("the signature does not fit the secret")),
+            HookMessage::Oversized => Err(Failure::bad_request("the delivery is too large")),
+        }
+    }
+}

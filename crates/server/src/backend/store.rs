@@ -1,0 +1,54 @@
+//! Reads and writes the replicated state.
+
+use apiserver::{Failure, StoreBackend};
+use axum::http::StatusCode;
+use futures_util::{FutureExt, future::BoxFuture};
+use raft::{ProposeError, ReadError};
+use state::{Command, Outcome, View};
+use tokio::sync::watch;
+
+use super::Backend;
+
+impl StoreBackend for Backend {
+    fn views(&self) -> watch::Receiver<View> {
+        self.store.views()
+    }
+
+    fn propose(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>, Failure>> {
+        async move { self.store.forward(commands).await.map_err(|e| not_proposed(&e)) }.boxed()
+    }
+
+    fn barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        async move {
+            let unavailable = |e: ReadError| {
+                Failure::unavailable(format!("cannot confirm the newest state: {e}"))
+            };
+            self.store.barrier().await.map_err(unavailable)
+        }
+        .boxed()
+    }
+
+    fn writes(&self) -> apiserver::Writes {
+        crate::writes(self.settings.active().config.writes)
+    }
+}
+
+/// The answer for a write that did not reach the log.
+fn not_proposed(error: &ProposeError) -> Failure {
+    match error {
+        ProposeError::TooLarge { .. } => Failure::of(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "RequestEntityTooLarge",
+            format!("the write does not fit the log: {error}"),
+        ),
+        ProposeError::NoRoom(why) => {
+            Failure::of(StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", why.clone())
+        }
+        ProposeError::Busy => Failure::too_many(error.to_string()),
+        ProposeError::Uncertain | ProposeError::Stopped(_) => Failure::timeout(
+            "the lead changed, and it is not known whether this was written: look before you \
+             repeat it",
+        ),
+        _ => Failure::unavailable(error.to_string()),
+    }
+}
