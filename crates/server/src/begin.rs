@@ -6,7 +6,8 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use config::SourceConfig;
 use gitops::FirstCommit;
 
-use super::{Error, open_mirror, remote};
+use super::Error;
+use crate::configuration::source::{open_mirror, remote};
 
 /// Seconds that one exchange with the repository may take, unless `fetchSeconds` is more.
 const REMOTE_SECONDS: u64 = 60;

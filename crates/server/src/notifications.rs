@@ -121,7 +121,8 @@ impl Receiver {
 
     fn credentials(&self) -> Result<Credentials, StartError> {
         let read = |field, path: &Option<PathBuf>| match path {
-            Some(path) => super::read(field, path).map(|text| Secret(text.trim().to_owned())),
+            Some(path) => crate::configuration::files::read(field, path)
+                .map(|text| Secret(text.trim().to_owned())),
             None => Ok(Secret::default()),
         };
         let token = read("notify.tokenFile", &self.token_file)?;

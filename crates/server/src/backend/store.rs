@@ -29,7 +29,7 @@ impl StoreBackend for Backend {
     }
 
     fn writes(&self) -> apiserver::Writes {
-        crate::writes(self.settings.active().config.writes)
+        crate::configuration::api::writes(self.settings.active().config.writes)
     }
 }
 

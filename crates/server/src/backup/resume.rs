@@ -12,10 +12,11 @@ use model::RequestId;
 use raft::{RaftNode, TcpDial};
 use state::View;
 
-use crate::{Error, clock, raft_config, state_machine::StateMachine};
-
-/// The folder of a server's log.
-pub(crate) const LOG: &str = "log";
+use crate::{
+    Error, clock,
+    configuration::log::{LOG, advertised, raft_config},
+    state_machine::StateMachine,
+};
 
 /// The folder in which the new log is written.
 const NEW_LOG: &str = "log.new";
@@ -48,7 +49,7 @@ pub async fn accept_loss(dir: &Path, config: &ServerConfig) -> Result<(), Error>
     let strict = ServerConfig { accept_loss: false, ..config.clone() };
     let open = async |config: &ServerConfig| {
         let (machine, views) = StateMachine::new();
-        let config = raft_config(dir, config, crate::advertised(config, config.listen));
+        let config = raft_config(dir, config, advertised(config, config.listen));
         let node = RaftNode::start(config, machine, Arc::new(TcpDial)).await?;
         Ok::<_, raft::Error>((node, views))
     };
@@ -92,7 +93,7 @@ async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(),
     if new.exists() {
         fs::remove_dir_all(&new).map_err(|e| moving(&new, e))?;
     }
-    let address = crate::advertised(config, config.listen);
+    let address = advertised(config, config.listen);
     // No entry that the snapshot covers may stay: a server that joins would apply those to an empty
     // State, and never get the snapshot.
     let raft_config =

@@ -108,7 +108,10 @@ impl Acme {
             return Err(wrong(text));
         }
         let external = config.external_account.as_ref().map(|account| {
-            let text = crate::read("acme.externalAccount.keyFile", &account.key_file)?;
+            let text = crate::configuration::files::read(
+                "acme.externalAccount.keyFile",
+                &account.key_file,
+            )?;
             let key = URL_SAFE_NO_PAD.decode(text.trim().trim_end_matches('='));
             let key = key.map_err(|_| wrong("externalAccount.keyFile: this is not base64url"))?;
             Ok::<_, Error>((account.id.clone(), key))

@@ -14,6 +14,7 @@ use super::{ActiveSettings, check, error_chain, sync};
 use crate::{
     Error,
     backend::Backend,
+    configuration::source::publish_policy,
     leader_tasks::{acme::Acme, autoscale, controller_manager},
 };
 
@@ -66,7 +67,7 @@ pub(crate) fn spawn(
         let hearers = notify.map(|to| Hearer { name: to.name.clone(), kind: to.kind }).collect();
         let source = &active.config.source;
         let (store, mirror) = (server.store.shared(), server.mirror.clone());
-        let policy = crate::publish_policy(source, mirror.remote());
+        let policy = publish_policy(source, mirror.remote());
         let commits_max = source.status_commits_max.and_then(NonZero::new);
         let stats = server.exports.clone();
         Ok(StatusWriter::new(store, mirror, stats, hearers, policy, commits_max).run(stop))

@@ -7,7 +7,7 @@ use std::{
 
 use git::PasswordSource;
 
-use super::Error;
+use crate::Error;
 
 /// A file with a password or token.
 pub(super) struct PasswordFile(PathBuf);
@@ -20,7 +20,7 @@ impl PasswordFile {
     }
 
     fn read(&self) -> Result<String, Error> {
-        Ok(super::read("source.passwordFile", &self.0)?.trim_end().to_owned())
+        Ok(super::files::read("source.passwordFile", &self.0)?.trim_end().to_owned())
     }
 }
 

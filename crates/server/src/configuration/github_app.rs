@@ -17,7 +17,7 @@ use model::Timestamp;
 use pki::{AskLimits, ExternalClient, RsaTokenKey, TrustAnchors};
 use serde_json::{Value, json};
 
-use super::{Error, clock};
+use crate::{Error, clock};
 
 /// Seconds for which a token is reused. The rest of its hour is for transfers that have begun.
 const REUSE_SECONDS: i64 = 45 * 60;
@@ -72,7 +72,7 @@ struct Installation {
 impl Installation {
     fn key(&self) -> Result<RsaTokenKey, Error> {
         const FIELD: &str = "source.githubApp.privateKeyFile";
-        let pem = super::read(FIELD, &self.key_file)?;
+        let pem = super::files::read(FIELD, &self.key_file)?;
         RsaTokenKey::from_pem(pem.as_bytes()).map_err(|e| Error::Config(format!("{FIELD}: {e}")))
     }
 
