@@ -10,7 +10,7 @@ use model::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, from_value, json};
 
-use super::ServerConfig;
+use crate::server::ServerConfig;
 
 /// The version of a default value that nobody has chosen.
 const DEFAULT_VERSION: i64 = 0;

@@ -20,7 +20,7 @@ use crate::{
         rotation::{self, Latecomers, Rotations},
         signer,
     },
-    configuration::{api, log::raft_config, source},
+    configuration::{api, controllers::timing, log::raft_config, source},
     extension_client::ExtensionClient,
     http::{forward, listen::Services},
     leader_tasks::{
@@ -57,7 +57,7 @@ impl Components {
     ) -> Result<Self, Error> {
         let settings = Arc::new(Settings::open(dir, config)?);
         let (store, mirror) = open_storage(dir, config, keyring, &settings, address).await?;
-        let timing = controllers::Timing::from(&settings.active().config.timing);
+        let timing = timing(&settings.active().config.timing);
         let (keys, reports) = (keyring.keys(), SharedAgents::default());
         let opener = Opener::new(store.shared(), Arc::new(source::age_keys(&config.source)?));
         let (spec, signers) = (source::spec(&config.source), source::signers(&config.source)?);

@@ -7,14 +7,16 @@
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use config::ServerConfig;
-use controllers::Timing;
 use model::RequestId;
 use raft::{RaftNode, TcpDial};
 use state::View;
 
 use crate::{
     Error, clock,
-    configuration::log::{LOG, advertised, raft_config},
+    configuration::{
+        controllers::timing,
+        log::{LOG, advertised, raft_config},
+    },
     state_machine::StateMachine,
 };
 
@@ -84,7 +86,7 @@ pub(crate) fn finish(dir: &Path) -> Result<(), Error> {
 /// Writes a log whose first snapshot has the State that goes on from `view`.
 async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
     let ids = (rand::random(), RequestId(rand::random()));
-    let return_seconds = Timing::from(&config.timing).node_return_seconds;
+    let return_seconds = timing(&config.timing).node_return_seconds;
     let (state, refused) = leader::resumed(view, ids, clock::now(), return_seconds);
     for refusal in refused {
         tracing::warn!(event = "not prepared", %refusal);

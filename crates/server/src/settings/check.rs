@@ -8,6 +8,7 @@ use state::Quota;
 
 use crate::{
     Error,
+    configuration::controllers::pool,
     issuers::Issuers,
     leader_tasks::{acme::Acme, autoscale::Prometheus},
     notifications::Receiver,
@@ -23,7 +24,7 @@ fn check(config: &ServerConfig, section: Section) -> Result<(), Error> {
         Section::Acme => Acme::new(&config.acme).map(drop),
         Section::Authentication => Issuers::new(&config.authentication).map(drop),
         Section::Autoscaling => prometheus(config).map(drop),
-        Section::LoadBalancer => config.load_balancer.pool().map(drop).map_err(Error::Config),
+        Section::LoadBalancer => pool(&config.load_balancer).map(drop),
         Section::Notify => receivers(&config.notify).map(drop),
         Section::Quota => quota(config).map(drop),
         Section::Timing => config.timing.check().map_err(|e| Error::Config(e.to_string())),

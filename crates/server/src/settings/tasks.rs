@@ -14,7 +14,10 @@ use super::{ActiveSettings, check, error_chain, sync};
 use crate::{
     Error,
     backend::Backend,
-    configuration::source::publish_policy,
+    configuration::{
+        controllers::{pool, timing},
+        source::publish_policy,
+    },
     leader_tasks::{acme::Acme, autoscale, controller_manager},
 };
 
@@ -39,8 +42,8 @@ pub(crate) fn spawn(
     let sections = &[Section::LoadBalancer, Section::Quota, Section::Timing];
     loops.spawn(restarter.clone().run(sections, move |server, active, stop| {
         let config = leader::DriverConfig {
-            timing: (&active.config.timing).into(),
-            pool: active.config.load_balancer.pool().map_err(Error::Config)?,
+            timing: timing(&active.config.timing),
+            pool: pool(&active.config.load_balancer)?,
             quota: active.quota,
             ..leader::DriverConfig::default()
         };
