@@ -41,7 +41,7 @@ pub struct Bases {
     dir: PathBuf,
     access: Access,
     /// The temporary folder of the bases; removed with the last user of them.
-    _passing: Option<Arc<TempDir>>,
+    _temporary: Option<Arc<TempDir>>,
 }
 
 /// The repositories that may be fetched.
@@ -60,21 +60,21 @@ impl Mirror {
     /// allowed when it is the folder of the source, or when `is_main` is set.
     pub fn bases(&self, is_main: bool) -> Bases {
         let access = Access::Source { remote: self.remote.clone(), is_main };
-        Bases { dir: beside(&self.dir, "bases"), access, _passing: None }
+        Bases { dir: beside(&self.dir, "bases"), access, _temporary: None }
     }
 }
 
 impl Bases {
     /// Bases for a command of a person; they are removed afterwards.
-    pub fn passing() -> Result<Self> {
+    pub fn temporary() -> Result<Self> {
         let dir = tempfile::tempdir().map_err(|cause| Error::disk(std::env::temp_dir(), &cause))?;
         let access = Access::Person;
-        Ok(Self { dir: dir.path().to_owned(), access, _passing: Some(Arc::new(dir)) })
+        Ok(Self { dir: dir.path().to_owned(), access, _temporary: Some(Arc::new(dir)) })
     }
 
     /// A base that was fetched before, with its commit; `None` when it must be fetched. Does not
     /// use the network.
-    pub fn kept(
+    pub fn cached(
         &self,
         (url, reference): (&str, &str),
         pinned: Option<&CommitId>,
@@ -142,7 +142,7 @@ impl Bases {
     /// Keeps a file that was downloaded from an address, as a base with one file at its top. The id
     /// of the commit depends only on the file's content; `pinned` is the commit of the first
     /// download.
-    pub fn keep_file(
+    pub fn store_file(
         &self,
         (url, name): (&str, &str),
         bytes: &[u8],

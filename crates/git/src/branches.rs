@@ -40,7 +40,7 @@ impl Mirror {
     ) -> Result<BTreeMap<String, CommitId>> {
         let _shared = self.swap.read().unwrap_or_else(PoisonError::into_inner);
         let repo = self.repository()?;
-        let _alone = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
+        let _lock = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
         let exchange = Exchange::new(&self.remote, Deadline::after(within))?;
         let tips = exchange.fetching(&repo, |remote| {
             let listed = remote.list()?.iter().filter_map(|head| {

@@ -1,6 +1,6 @@
 //! The first fetch of a repository on this machine: copies the files of its object store.
 //!
-//! libgit2 would pack every object anew and search for deltas, which takes as long as reading and
+//! libgit2 would pack every object again and search for deltas, which takes as long as reading and
 //! checking the manifests afterwards. The copied objects are not checked here: an object is checked
 //! against its id whenever it is read, and after a damaged object the mirror is cloned again
 //! through libgit2. Unusual repositories are left to libgit2 as well.

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use model::CommitId;
 
-/// The results of this room's functions.
+/// The results of this crate's functions.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The reason why a call failed. Each variant needs a different reaction of the caller.
@@ -192,7 +192,7 @@ pub(super) fn speaks_of_damage(cause: &git2::Error) -> bool {
         cause.class(),
         Class::Odb | Class::Object | Class::Zlib | Class::Indexer | Class::Tree | Class::Sha1
     );
-    let repository = cause.class() == Class::Repository && !speaks_of_owner(cause);
+    let repository = cause.class() == Class::Repository && !is_ownership_error(cause);
     let reference =
         cause.class() == Class::Reference && cause.code() == git2::ErrorCode::GenericError;
     class || repository || reference
@@ -200,7 +200,7 @@ pub(super) fn speaks_of_damage(cause: &git2::Error) -> bool {
 
 /// Whether libgit2 refuses a repository because another user owns it. Its local transport loses the
 /// code.
-pub(super) fn speaks_of_owner(cause: &git2::Error) -> bool {
+pub(super) fn is_ownership_error(cause: &git2::Error) -> bool {
     cause.code() == git2::ErrorCode::Owner || cause.message().contains("not owned by current user")
 }
 

@@ -15,7 +15,7 @@ use pki::TrustAnchors;
 
 use super::{
     copy,
-    error::{Error, Result, owner_advice, speaks_of_damage, speaks_of_owner},
+    error::{Error, Result, is_ownership_error, owner_advice, speaks_of_damage},
     known_hosts::{self, KeyMatch},
     local,
     relay::{CutReason, Relay, Speech, Target},
@@ -351,7 +351,7 @@ impl<'a> Exchange<'a> {
                           SHA-1";
             return Error::Url { url, reason: reason.into() };
         }
-        if speaks_of_owner(&cause) {
+        if is_ownership_error(&cause) {
             let path = self.local().unwrap_or_else(|| std::path::Path::new(""));
             return Error::Denied { url, reason: owner_advice(path) };
         }

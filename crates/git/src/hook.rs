@@ -15,12 +15,12 @@ pub const HOOK_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HookMessage {
     /// The hook is genuine and may concern the desired reference: fetch.
-    Look,
+    Desired,
     /// The hook is genuine and concerns another branch: plan that branch.
     Branch,
     /// The hook is genuine and concerns another ref (for example mainstay's status branch): answer
     /// 200 and do nothing.
-    Elsewhere,
+    OtherRef,
     /// The hook carries no signature or token: answer 401.
     Unsigned,
     /// The signature or token is wrong: answer 403.
@@ -35,7 +35,7 @@ pub enum HookMessage {
 /// ref (`refs/heads/main`), or `None` when every push counts. Understands `X-Hub-Signature-256`
 /// (GitHub, Gitea, Forgejo), `X-Hub-Signature` with SHA-256 (Bitbucket), `X-Gitea-Signature` and
 /// `X-Gitlab-Token`. An empty secret accepts nothing.
-pub fn judge<'h>(
+pub fn verify<'h>(
     secret: &[u8],
     header: impl Fn(&str) -> Option<&'h str>,
     body: &[u8],
@@ -111,9 +111,9 @@ fn concerns(body: &[u8], wanted: Option<&str>) -> HookMessage {
         (Some(named), Some(wanted)) if named != wanted => {
             let branch = named.strip_prefix("refs/heads/");
             let foreign = branch.is_some_and(|branch| !branch.starts_with("mainstay/"));
-            if foreign { HookMessage::Branch } else { HookMessage::Elsewhere }
+            if foreign { HookMessage::Branch } else { HookMessage::OtherRef }
         }
-        _ => HookMessage::Look,
+        _ => HookMessage::Desired,
     }
 }
 
@@ -128,15 +128,19 @@ mod tests {
 
     fn check(name: &str, value: &str, body: &[u8], expect: HookMessage) {
         let header = |wanted: &str| (wanted == name).then_some(value);
-        assert_eq!(judge(SECRET, header, body, Some("refs/heads/main")), expect, "{name}: {value}");
+        assert_eq!(
+            verify(SECRET, header, body, Some("refs/heads/main")),
+            expect,
+            "{name}: {value}"
+        );
     }
 
     #[test]
     fn only_the_right_secret_makes_us_look() {
-        check("x-hub-signature-256", &format!("sha256={SIGNED}"), BODY, HookMessage::Look);
-        check("x-gitea-signature", SIGNED, BODY, HookMessage::Look);
-        check("x-hub-signature-256", &sign(SECRET, BODY), BODY, HookMessage::Look);
-        check("x-gitlab-token", "It's a Secret to Everybody", BODY, HookMessage::Look);
+        check("x-hub-signature-256", &format!("sha256={SIGNED}"), BODY, HookMessage::Desired);
+        check("x-gitea-signature", SIGNED, BODY, HookMessage::Desired);
+        check("x-hub-signature-256", &sign(SECRET, BODY), BODY, HookMessage::Desired);
+        check("x-gitlab-token", "It's a Secret to Everybody", BODY, HookMessage::Desired);
         check(
             "x-hub-signature-256",
             &format!("sha256={SIGNED}"),
@@ -149,7 +153,7 @@ mod tests {
         check("x-gitlab-token", "It's a Secret to Everybod", BODY, HookMessage::Forged);
         check("x-gitlab-token", "", BODY, HookMessage::Forged);
         check("x-hub-signature", "sha1=00", BODY, HookMessage::Unsigned);
-        check("x-hub-signature", &sign(SECRET, BODY), BODY, HookMessage::Look);
+        check("x-hub-signature", &sign(SECRET, BODY), BODY, HookMessage::Desired);
         check("x-hub-signature", &sign(b"other", BODY), BODY, HookMessage::Forged);
         check("none", "", BODY, HookMessage::Unsigned);
     }
@@ -157,7 +161,7 @@ mod tests {
     #[test]
     fn an_empty_secret_accepts_nothing() {
         let header = |name: &str| (name == "x-gitlab-token").then_some("");
-        assert_eq!(judge(b"", header, BODY, None), HookMessage::Forged);
+        assert_eq!(verify(b"", header, BODY, None), HookMessage::Forged);
     }
 
     #[test]
@@ -168,12 +172,12 @@ mod tests {
     #[test]
     fn pushes_to_other_refs_are_told_apart_only_after_the_signature() {
         let token = "It's a Secret to Everybody";
-        check("x-gitlab-token", token, br#"{"ref":"refs/heads/main"}"#, HookMessage::Look);
-        check("x-gitlab-token", token, br#"{"zen":"ping"}"#, HookMessage::Look);
+        check("x-gitlab-token", token, br#"{"ref":"refs/heads/main"}"#, HookMessage::Desired);
+        check("x-gitlab-token", token, br#"{"zen":"ping"}"#, HookMessage::Desired);
         let other = br#"{"ref":"refs/heads/mainstay/status"}"#;
-        check("x-gitlab-token", token, other, HookMessage::Elsewhere);
+        check("x-gitlab-token", token, other, HookMessage::OtherRef);
         check("x-gitlab-token", token, br#"{"ref":"refs/heads/next"}"#, HookMessage::Branch);
-        check("x-gitlab-token", token, br#"{"ref":"refs/tags/v1"}"#, HookMessage::Elsewhere);
+        check("x-gitlab-token", token, br#"{"ref":"refs/tags/v1"}"#, HookMessage::OtherRef);
         check("x-gitlab-token", "wrong", other, HookMessage::Forged);
     }
 }

@@ -14,7 +14,7 @@
 //!
 //! There is one bare mirror and no work tree, so links, submodules, hooks and filters have no
 //! effect. (The exception is the work tree of a person, which [`Worktree`] reads in that person's
-//! process.) This room never decides the meaning of a file. It never starts a process except `gpg`
+//! process.) This crate never decides the meaning of a file. It never starts a process except `gpg`
 //! (for OpenPGP signatures, when keys for them are configured). It changes the desired branch only
 //! in [`Mirror::deliver`], [`Mirror::promote`], [`Mirror::approve`] and [`Mirror::begin`].
 #![expect(

@@ -15,7 +15,7 @@ use git2::{ErrorCode, Oid, Repository};
 use model::CommitId;
 
 use super::{
-    error::{Error, Result, speaks_of_damage, speaks_of_owner},
+    error::{Error, Result, is_ownership_error, speaks_of_damage},
     exchange::{Deadline, Exchange},
     heads,
     remote::{Reference, Remote, check_reference, without_password},
@@ -91,7 +91,7 @@ impl Mirror {
         remove(&beside(&dir, "fresh"))?;
         remove(&beside(&dir, "broken"))?;
         if let Err(cause) = open_repository(&dir) {
-            make_anew(&dir, &cause)?;
+            recreate(&dir, &cause)?;
         }
         let damaged = Arc::new(AtomicBool::new(false));
         Ok(Self {
@@ -176,7 +176,7 @@ impl Mirror {
         if let Some(found) = found.filter(|id| id.as_str().starts_with(revision)) {
             return Ok(found);
         }
-        let _alone = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
+        let _lock = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
         let exchange = Exchange::new(&self.remote, Deadline::after(within))?;
         bring_everything(&repo, &exchange)?;
         known_revision(&repo, revision)?
@@ -214,7 +214,7 @@ impl Mirror {
         let previous = target(repo, TIP)?;
         let brought = match (&self.remote.reference, self.remote.reference.full_name()) {
             (Reference::Commit(id), _) => {
-                let _alone = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
+                let _lock = self.branches.lock().unwrap_or_else(PoisonError::into_inner);
                 bring_commit(repo, exchange, id)?
             }
             (Reference::Own, _) => {
@@ -242,7 +242,7 @@ impl Mirror {
         };
         let tip = self.whole(repo, brought)?;
         let relation = relation(repo, previous, tip);
-        keep(repo, TIP, tip)?;
+        set_ref(repo, TIP, tip)?;
         let previous = previous.map(commit_id);
         Ok(Fetched { tip: commit_id(tip), previous, relation, repaired: false })
     }
@@ -264,7 +264,7 @@ impl Mirror {
 
     /// Clones into a folder beside the mirror, then replaces the mirror with it.
     fn clone_afresh(&self, exchange: &Exchange<'_>) -> Result<Fetched> {
-        let _alone = self.swap.write().unwrap_or_else(PoisonError::into_inner);
+        let _lock = self.swap.write().unwrap_or_else(PoisonError::into_inner);
         let previous = open_repository(&self.dir).ok().and_then(|old| target(&old, TIP).ok()?);
         let (fresh, broken) = (beside(&self.dir, "fresh"), beside(&self.dir, "broken"));
         remove(&fresh)?;
@@ -374,16 +374,16 @@ fn bring(repo: &Repository, exchange: &Exchange<'_>, full_name: &str) -> Result<
         None => fetched(repo, exchange, full_name, &kept)?,
     };
     if let Some(id) = brought {
-        keep(repo, &kept, id)?;
+        set_ref(repo, &kept, id)?;
     }
     Ok(brought)
 }
 
 /// Sets a ref of the mirror to a commit. One thread at a time: two fetches at once would fail on
 /// the lock file of the ref.
-pub(super) fn keep(repo: &Repository, name: &str, id: Oid) -> Result<()> {
-    static KEEPING: Mutex<()> = Mutex::new(());
-    let _alone = KEEPING.lock().unwrap_or_else(PoisonError::into_inner);
+pub(super) fn set_ref(repo: &Repository, name: &str, id: Oid) -> Result<()> {
+    static REF_LOCK: Mutex<()> = Mutex::new(());
+    let _lock = REF_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
     if target(repo, name)? != Some(id) {
         repo.reference(name, id, true, "fetch")?;
     }
@@ -495,13 +495,13 @@ pub(super) fn init(dir: &Path) -> Result<()> {
 
 /// Creates the mirror when there is none, or when the existing one belongs to mainstay and cannot
 /// be opened.
-fn make_anew(dir: &Path, cause: &git2::Error) -> Result<()> {
+fn recreate(dir: &Path, cause: &git2::Error) -> Result<()> {
     let in_use = fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if in_use && !dir.join(MARK).exists() {
         let reason = "it is neither empty nor a mirror of mainstay; give another folder".into();
         return Err(Error::Disk { path: dir.into(), reason });
     }
-    if speaks_of_owner(cause) {
+    if is_ownership_error(cause) {
         let reason = "it belongs to another user; give it to the user mainstay runs as".into();
         return Err(Error::Disk { path: dir.into(), reason });
     }

@@ -39,7 +39,7 @@ impl Mirror {
         (loose_max, packs_max): (usize, usize),
         keep: &[CommitId],
     ) -> Result<bool> {
-        let _alone = self.swap.write().unwrap_or_else(PoisonError::into_inner);
+        let _lock = self.swap.write().unwrap_or_else(PoisonError::into_inner);
         let objects = self.dir.join("objects");
         let loose = loose_objects(&objects)?;
         let packs = packs(&objects.join("pack"))?;

@@ -13,9 +13,9 @@ use model::CommitId;
 use super::{
     batch::Batch,
     embedded,
-    error::{Error, Result, owner_advice, speaks_of_owner},
+    error::{Error, Result, is_ownership_error, owner_advice},
     exchange::{Deadline, Exchange},
-    mirror::{Mirror, commit_id, find_commit, keep, target, tracking},
+    mirror::{Mirror, commit_id, find_commit, set_ref, target, tracking},
     remote::check_reference,
 };
 
@@ -132,7 +132,7 @@ impl Mirror {
         let Ok(BuildStep::Commit(new)) = build(&repo, Some(tip)) else { return Ok(None) };
         let exchange = Exchange::new(&self.remote, deadline)?;
         match push_once(&repo, &exchange, reference, (Some(tip), new), Force::No)? {
-            Outcome::Done => keep(&repo, &known, new).map(|()| Some(new)),
+            Outcome::Done => set_ref(&repo, &known, new).map(|()| Some(new)),
             Outcome::Moved | Outcome::Refused(_) => Ok(None),
         }
     }
@@ -165,7 +165,7 @@ impl Mirror {
         let outcome = push_once(&repo, &exchange, reference, (Some(base), newest), Force::No);
         *is_sent = exchange.talk().is_sent;
         match outcome? {
-            Outcome::Done => keep(&repo, &tracking(reference), newest).map(|()| true),
+            Outcome::Done => set_ref(&repo, &tracking(reference), newest).map(|()| true),
             Outcome::Moved | Outcome::Refused(_) => {
                 *is_sent = false;
                 Ok(false)
@@ -258,7 +258,7 @@ fn push_local(
 ) -> Result<Outcome> {
     let remote = Repository::open(path).map_err(|cause| {
         let url = url.to_owned();
-        match speaks_of_owner(&cause) {
+        match is_ownership_error(&cause) {
             true => Error::Denied { url, reason: owner_advice(path) },
             false => Error::Unreachable { url, reason: cause.message().into() },
         }

@@ -88,7 +88,7 @@ impl Relay {
         let relay = Self { address, shared: Arc::clone(&shared) };
         let accepting = Arc::clone(&shared);
         spawn("git-relay", move || accept(&listener, &accepting))?;
-        spawn("git-deadline", move || shared.keep_deadline())?;
+        spawn("git-deadline", move || shared.enforce_deadline())?;
         Ok(relay)
     }
 
@@ -136,7 +136,7 @@ impl RelayState {
     }
 
     /// Waits for the end of the exchange or its deadline, then frees the accepting thread.
-    fn keep_deadline(&self) {
+    fn enforce_deadline(&self) {
         let mut state = self.lock();
         while state.cut.is_none() {
             let left = self.until.saturating_duration_since(Instant::now());
@@ -270,11 +270,11 @@ fn name_server(bytes: &mut Vec<u8>, shared: &RelayState) {
     }
 }
 
-/// Copies bytes until the end, and passes them to `look`; returns false when `look` does.
+/// Copies bytes until the end, and passes them to `inspect`; returns false when `inspect` does.
 fn copy(
     mut from: impl Read,
     mut to: impl Write,
-    look: impl Fn(&mut Vec<u8>) -> bool,
+    inspect: impl Fn(&mut Vec<u8>) -> bool,
 ) -> io::Result<bool> {
     let mut buffer = vec![0; COPY_BYTES];
     loop {
@@ -283,7 +283,7 @@ fn copy(
             return Ok(true);
         }
         let mut bytes = buffer[..read].to_vec();
-        if !look(&mut bytes) {
+        if !inspect(&mut bytes) {
             return Ok(false);
         }
         to.write_all(&bytes)?;

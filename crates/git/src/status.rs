@@ -16,8 +16,8 @@ use super::{
     verify::SigningKey,
 };
 
-/// Most commits that are searched for a trailer. The exporter writes in order and looks for its
-/// newest commit, so this commit is the tip unless people committed on top by hand.
+/// Most commits that are searched for a trailer. The status writer writes in order and looks for
+/// its newest commit, so this commit is the tip unless people committed on top by hand.
 const TRAILER_COMMITS_MAX: usize = 256;
 
 /// A commit for the status branch.
@@ -149,17 +149,17 @@ fn already(repo: &Repository, tip: Option<Oid>, status: &StatusCommit) -> Result
     found.map(|id| Ok(find_commit(repo, &id)?.id())).transpose()
 }
 
-/// The first result of `look` on the line of first parents.
+/// The first result of `inspect` on the line of first parents.
 fn find_upwards<T>(
     repo: &Repository,
     tip: Option<Oid>,
-    look: impl Fn(&Commit) -> Option<T>,
+    inspect: impl Fn(&Commit) -> Option<T>,
 ) -> Result<Option<T>> {
     let mut next = tip;
     for _ in 0..TRAILER_COMMITS_MAX {
         let Some(id) = next else { return Ok(None) };
         let commit = repo.find_commit(id)?;
-        if let Some(found) = look(&Commit::of(&commit)?) {
+        if let Some(found) = inspect(&Commit::of(&commit)?) {
             return Ok(Some(found));
         }
         next = commit.parent_id(0).ok();

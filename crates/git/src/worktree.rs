@@ -32,7 +32,7 @@ pub struct Worktree {
 
 impl Worktree {
     /// Finds the repository that contains a folder; `None` when the folder is not in one.
-    pub fn around(dir: &Path) -> Result<Option<Self>> {
+    pub fn discover(dir: &Path) -> Result<Option<Self>> {
         match Repository::discover(dir) {
             Ok(repo) => Self::of(repo, None).map(Some),
             Err(cause) if cause.code() == ErrorCode::NotFound => Ok(None),
@@ -42,7 +42,7 @@ impl Worktree {
 
     /// Opens a folder that is not in a repository, as the working tree of a repository without
     /// commits.
-    pub fn alone(dir: &Path) -> Result<Self> {
+    pub fn without_repository(dir: &Path) -> Result<Self> {
         let beside = tempfile::tempdir().map_err(|cause| Error::disk(dir, &cause))?;
         let mut options = RepositoryInitOptions::new();
         options.bare(true).external_template(false);

@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 
 use controllers::delivery::intake::Candidate;
 use futures_util::FutureExt;
-use leader::{Admission, AdmissionWork, Verdict};
+use leader::{CommitSync, CommitSyncWork, Verdict};
 use model::Problem;
 use state::{Command, Refusal, View};
 
@@ -38,35 +38,35 @@ impl SourceSync {
         on_unreachable: Webhooks,
     ) -> Result<Verdict, Error> {
         let (source, commit) = (&self.name, candidate.commit.clone());
-        let mut admission = Admission::new(view, candidate, first);
-        while let Some(work) = admission.next(clock::now())? {
+        let mut commit_sync = CommitSync::new(view, candidate, first);
+        while let Some(work) = commit_sync.next(clock::now())? {
             match work {
-                AdmissionWork::Review => {
-                    let Candidate { wanted, deletes, .. } = admission.candidate();
+                CommitSyncWork::Review => {
+                    let Candidate { wanted, deletes, .. } = commit_sync.candidate();
                     let quota = self.store.quota();
                     if let Some(message) = quota.refusal_of_commit(view, wanted, deletes) {
-                        admission.refuse(vec![Problem { message, ..Problem::default() }]);
+                        commit_sync.refuse(vec![Problem { message, ..Problem::default() }]);
                         continue;
                     }
                     let caller = self.store.webhook_caller();
-                    let review = webhooks::review(&*caller, view, admission.candidate());
+                    let review = webhooks::review(&*caller, view, commit_sync.candidate());
                     match review.boxed().await {
                         Err(Error::Webhook(problem)) if on_unreachable == Webhooks::IfReachable => {
-                            admission.candidate().warnings.push(problem);
+                            commit_sync.candidate().warnings.push(problem);
                         }
-                        objections => admission.refuse(objections?),
+                        objections => commit_sync.refuse(objections?),
                     }
                 }
-                AdmissionWork::Propose(commands) => {
+                CommitSyncWork::Propose(commands) => {
                     let outcomes = self.store.propose(commands).await?;
-                    let ended = admission.ended(outcomes, |problems| self.explained(problems));
+                    let ended = commit_sync.ended(outcomes, |problems| self.explained(problems));
                     ended.map_err(Error::Refused)?;
                 }
             }
         }
-        let Candidate { held, problems, .. } = admission.candidate();
+        let Candidate { held, problems, .. } = commit_sync.candidate();
         let (hold, problems) = (held.take(), problems.len());
-        let verdict = admission.verdict().unwrap_or(Verdict::Refused);
+        let verdict = commit_sync.verdict().unwrap_or(Verdict::Refused);
         match verdict {
             Verdict::Admitted => {
                 tracing::info!(event = "commit admitted", source, %commit);

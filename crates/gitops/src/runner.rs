@@ -1,10 +1,10 @@
-//! The loops of one source, which do the work that [`Follower`], [`Keeper`] and [`Pusher`] find
-//! due.
+//! The loops of one source, which do the work that [`SourcePoller`], [`Repairer`] and [`Pusher`]
+//! find due.
 
 use std::sync::Arc;
 
 use controllers::delivery::{unpushed, unpushed::PendingPush};
-use leader::{FollowWork, Follower, KeepWork, Keeper, Pusher};
+use leader::{PollWork, Pusher, RepairWork, Repairer, SourcePoller};
 use model::CommitName;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -53,19 +53,19 @@ impl SourceRunner {
         let (mut watch, nudge) = (None, top.nudge());
         let followed = top.mirror.followed();
         top.renew_watch(&mut watch, followed.as_deref());
-        let mut follower = Follower::new(&top.name);
+        let mut poller = SourcePoller::new(&top.name);
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let leads = self.leads();
             let wake_at = if leads {
-                if let Some(work) = follower.next(&view, clock::now()) {
+                if let Some(work) = poller.next(&view, clock::now()) {
                     top.renew_watch(&mut watch, followed.as_deref());
-                    self.sync(&mut follower, work).await;
+                    self.sync(&mut poller, work).await;
                     continue;
                 }
-                clock::instant_of(follower.wake_at(&view, clock::now()))
+                clock::instant_of(poller.wake_at(&view, clock::now()))
             } else {
-                follower = Follower::new(&top.name);
+                poller = SourcePoller::new(&top.name);
                 if !top.spec.suspend {
                     tokio::select! {
                         () = stop.cancelled() => return,
@@ -79,8 +79,8 @@ impl SourceRunner {
                 () = stop.cancelled() => return,
                 changed = views.changed(), if leads => if changed.is_err() { return },
                 changed = roles.changed() => if changed.is_err() { return },
-                () = nudge.notified() => follower.hint(),
-                () = moved(&mut watch) => follower.hint(),
+                () = nudge.notified() => poller.hint(),
+                () = moved(&mut watch) => poller.hint(),
                 () = tokio::time::sleep_until(wake_at) => {}
             }
         }
@@ -146,37 +146,37 @@ impl SourceRunner {
         self.top().store.is_leader() && !self.top().spec.suspend
     }
 
-    async fn sync(&self, follower: &mut Follower, work: FollowWork) {
+    async fn sync(&self, poller: &mut SourcePoller, work: PollWork) {
         let result = match (self, work) {
-            (Self::Units(units), FollowWork::Again) => {
-                return follower.judged(units.resync().await, clock::now());
+            (Self::Units(units), PollWork::Resync) => {
+                return poller.synced(units.resync().await, clock::now());
             }
-            (Self::Units(units), FollowWork::Look) => units.sync().await,
+            (Self::Units(units), PollWork::Fetch) => units.sync().await,
             (Self::Whole(importer), _) => importer.sync().await,
         };
         let is_done = self.top().report_status(result).await;
-        follower.looked(is_done, clock::now(), |failures| self.top().poll_delay(failures));
+        poller.fetched(is_done, clock::now(), |failures| self.top().poll_delay(failures));
     }
 
     /// Holds the source at its running commit, also while a fetch waits for the remote.
     async fn repair_loop(&self, stop: &CancellationToken) {
         let top = self.top();
         let (mut views, mut roles) = (top.store.views(), top.store.roles());
-        let mut keeper = Keeper::new(&top.name);
+        let mut repairer = Repairer::new(&top.name);
         while !stop.is_cancelled() {
             let view = views.borrow_and_update().clone();
             let mut wake_at = None;
             if !self.leads() {
-                keeper = Keeper::new(&top.name);
-            } else if let Some((name, work)) = keeper.next(&view, clock::now()) {
+                repairer = Repairer::new(&top.name);
+            } else if let Some((name, work)) = repairer.next(&view, clock::now()) {
                 if let Some(importer) = self.importer(&name)
                     && let Some(bad) = repair(&importer, work).await
                 {
-                    keeper.postpone(&bad, clock::now());
+                    repairer.postpone(&bad, clock::now());
                 }
                 continue;
             } else {
-                wake_at = keeper.wake_at(&view, clock::now());
+                wake_at = repairer.wake_at(&view, clock::now());
             }
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -198,10 +198,10 @@ async fn push_whole(importer: &SourceSync, push: &PendingPush) -> Result<(), Err
 
 /// Rolls back a failed commit or restores lost objects. Returns the commit whose rollback must be
 /// tried again.
-async fn repair(importer: &SourceSync, work: KeepWork) -> Option<CommitName> {
+async fn repair(importer: &SourceSync, work: RepairWork) -> Option<CommitName> {
     match work {
-        KeepWork::RollBack(bad) => (!importer.roll_back(&bad).await).then_some(bad),
-        KeepWork::Restore(keys) => {
+        RepairWork::RollBack(bad) => (!importer.roll_back(&bad).await).then_some(bad),
+        RepairWork::Restore(keys) => {
             importer.restore(&keys).await;
             None
         }

@@ -206,9 +206,9 @@ impl UnitSync {
                 UnitsWork::Compare => {
                     let due = self.due(&scan).await?;
                     let claims = self.claims(tip, &due).await;
-                    round.judge(due, claims);
+                    round.set_due(due, claims);
                 }
-                UnitsWork::Judge { unit, taken } => {
+                UnitsWork::Sync { unit, taken } => {
                     if let Err(error) = self.sync_unit(&unit, tip, &taken).await {
                         tracing::warn!(event = "unit not judged", source = unit.name, %error);
                         round.failed();

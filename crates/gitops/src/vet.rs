@@ -38,7 +38,7 @@ pub fn vet(
     namespaces: &[String],
     now: Timestamp,
 ) -> anyhow::Result<VetResult> {
-    let with = (&Keyring::unasked(), RemoteBases::new(Bases::passing()?));
+    let with = (&Keyring::unasked(), RemoteBases::new(Bases::temporary()?));
     let known = RenderedCommit::read_from(&|| worktree.reader(), commit, root, None, with)?;
     let mut state = EmptyCluster::new(namespaces, now)?;
     let spec = GitSourceSpec { path: root.to_owned(), ..GitSourceSpec::default() };

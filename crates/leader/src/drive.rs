@@ -93,8 +93,8 @@ impl Driver {
         }
     }
 
-    /// A driver that knows as much, and plans every object again.
-    pub fn anew(&self) -> Self {
+    /// A copy of this driver that reconciles every object again.
+    pub fn with_full_resync(&self) -> Self {
         Self { work_queue: WorkQueue::default(), ..self.clone() }
     }
 
@@ -149,7 +149,7 @@ impl Driver {
         self.oversized.expire(clocks.uptime);
         for proposal in &mut planned {
             if self.oversized.replace(view, proposal, clocks) {
-                self.put_off(proposal, clocks.now);
+                self.postpone(proposal, clocks.now);
             }
         }
         planned.retain(|proposal| !proposal.commands.is_empty());
@@ -216,18 +216,18 @@ impl Driver {
             Some(PlanRefusal { proposal, command, refusal })
         });
         let refused: Vec<PlanRefusal<'_>> = refused.collect();
-        refused.iter().for_each(|refused| self.put_off(refused.proposal, now));
+        refused.iter().for_each(|refused| self.postpone(refused.proposal, now));
         refused
     }
 
     /// Notes that the log did not take the plans' commands.
     pub fn failed(&mut self, planned: &[Proposal], now: Timestamp) {
-        planned.iter().for_each(|proposal| self.put_off(proposal, now));
+        planned.iter().for_each(|proposal| self.postpone(proposal, now));
     }
 
     /// Notes that a plan was not carried out: its object is planned again some seconds later, or
     /// when a change affects it.
-    pub fn put_off(&mut self, proposal: &Proposal, now: Timestamp) {
+    pub fn postpone(&mut self, proposal: &Proposal, now: Timestamp) {
         self.work_queue.refused(proposal, now);
     }
 }

@@ -47,7 +47,7 @@ pub enum PublishWork {
     /// To propose these commands, which put notices into the outbox.
     Notify(Vec<Command>),
     /// To push this commit of the View's status, and then to propose that the View is exported.
-    Show(Box<View>, StatusScope),
+    PushStatus(Box<View>, StatusScope),
     /// To write these notes, and then to propose these commands.
     Note(BTreeMap<CommitId, String>, Vec<Command>),
 }
@@ -223,7 +223,7 @@ impl Publisher {
             }
             Step::Begin(view) | Step::Branch(view) => (self.has_branch
                 && view.exported() < view.revision())
-            .then(|| PublishWork::Show(Box::new(view.clone()), self.scope)),
+            .then(|| PublishWork::PushStatus(Box::new(view.clone()), self.scope)),
             Step::Notes(view) => {
                 let done: Vec<Command> =
                     view.due_notes().map(|(id, _)| Command::Done(id)).collect();

@@ -1,4 +1,4 @@
-//! A tip of a source with units: which units it concerns, and the order in which they judge it.
+//! A tip of a source with units: which units it concerns, and the order in which they sync it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -20,10 +20,10 @@ pub enum UnitsWork {
     /// To propose this command. A refusal ends the round.
     Propose(Command),
     /// To find the units that the tip [`concerns`], and the objects of other units that they claim
-    /// ([`units::claims`]), and to note both with [`UnitsRound::judge`].
+    /// ([`units::claims`]), and to note both with [`UnitsRound::set_due`].
     Compare,
-    /// To judge the tip for this unit.
-    Judge {
+    /// To sync the tip for this unit.
+    Sync {
         /// The unit.
         unit: DueUnit,
         /// The objects that units take over from others ([`units::hand_over`]).
@@ -31,7 +31,7 @@ pub enum UnitsWork {
     },
 }
 
-/// A unit that must judge a tip.
+/// A unit that must sync a tip.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueUnit {
     /// The name of its source.
@@ -41,7 +41,7 @@ pub struct DueUnit {
     pub is_precaution: bool,
 }
 
-/// Takes a tip into the units of a source: creates, judges and deletes units, and records the
+/// Takes a tip into the units of a source: creates, syncs and deletes units, and records the
 /// result.
 #[derive(Clone, Debug)]
 pub struct UnitsRound {
@@ -63,7 +63,7 @@ pub struct UnitsRound {
 enum Step {
     Plan { is_last: bool },
     Compare,
-    Judge,
+    Sync,
     Record { is_refused: bool },
     End,
 }
@@ -85,7 +85,7 @@ impl UnitsRound {
         }
     }
 
-    /// For a tip that is not trusted: no unit judges it.
+    /// For a tip that is not trusted: no unit syncs it.
     pub fn refused(source: &str, tip: Tip, problems: Vec<Problem>) -> Self {
         Self { step: Step::Record { is_refused: true }, problems, ..Self::new(source, tip) }
     }
@@ -105,15 +105,15 @@ impl UnitsRound {
                     self.step = Step::Compare;
                 }
                 Step::Compare => {
-                    self.step = Step::Judge;
+                    self.step = Step::Sync;
                     return Ok(Some(UnitsWork::Compare));
                 }
-                Step::Judge => {
+                Step::Sync => {
                     if let Some(unit) = self.pick(view) {
                         let taken = self.taken.clone();
-                        return Ok(Some(UnitsWork::Judge { unit, taken }));
+                        return Ok(Some(UnitsWork::Sync { unit, taken }));
                     }
-                    // A unit that was not judged has not taken over its new objects yet, so they
+                    // A unit that was not synced has not taken over its new objects yet, so they
                     // must not be deleted with the unit that had them.
                     if self.has_failed {
                         self.step = Step::End;
@@ -140,13 +140,13 @@ impl UnitsRound {
         }
     }
 
-    /// Notes the units that must judge the tip, and the objects of other units that they claim.
-    pub fn judge(&mut self, due: Vec<DueUnit>, claims: BTreeMap<String, BTreeSet<Key>>) {
+    /// Notes the units that must sync the tip, and the objects of other units that they claim.
+    pub fn set_due(&mut self, due: Vec<DueUnit>, claims: BTreeMap<String, BTreeSet<Key>>) {
         self.taken = Arc::new(claims.values().flatten().cloned().collect());
         (self.due, self.claims) = (due, claims);
     }
 
-    /// Notes that a unit could not be judged. The others are judged all the same, and the tip is
+    /// Notes that a unit could not be synced. The others are synced all the same, and the tip is
     /// not recorded, so that it is taken again.
     pub fn failed(&mut self) {
         self.has_failed = true;
@@ -173,7 +173,7 @@ pub trait UnitFiles {
     fn differs_elsewhere(&mut self, unit: &str, earlier: &CommitId) -> Option<bool>;
 }
 
-/// Whether a unit must judge a tip.
+/// Whether a unit must sync a tip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
     No,
@@ -197,20 +197,21 @@ pub fn concerns(
         let folder = unit.spec.path.rsplit('/').next().unwrap_or_default();
         if folders.contains(folder) {
             let name = object.key().name.as_str();
-            looks.push((name, unit, look(view, (name, unit), (tip, is_new), files, now)));
+            looks.push((name, unit, need_of(view, (name, unit), (tip, is_new), files, now)));
         }
     }
     // A commit may have been refused for objects that another unit has released since.
-    let has_changes = looks.iter().any(|(.., look)| *look == Look::Yes);
-    let is_due = |(name, unit, look): (&str, &GitSource, Look)| {
-        let may_pass = look == Look::Maybe || has_changes && unit.status.refused_commit.is_some();
-        let is_precaution = look != Look::Yes;
+    let has_changes = looks.iter().any(|(.., need_of)| *need_of == Look::Yes);
+    let is_due = |(name, unit, need_of): (&str, &GitSource, Look)| {
+        let may_pass =
+            need_of == Look::Maybe || has_changes && unit.status.refused_commit.is_some();
+        let is_precaution = need_of != Look::Yes;
         (!is_precaution || may_pass).then(|| DueUnit { name: name.to_owned(), is_precaution })
     };
     looks.into_iter().filter_map(is_due).collect()
 }
 
-fn look(
+fn need_of(
     view: &View,
     (name, unit): (&str, &GitSource),
     (tip, is_new): (&Tip, bool),

@@ -32,19 +32,19 @@ pub enum WriteKind {
 /// The next work for a commit of writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteWork {
-    /// To fetch the branch, to consider its tip, and to call [`Writer::looked`].
-    Look,
+    /// To fetch the branch, to sync its tip, and to call [`Writer::fetched`].
+    Fetch,
     /// To edit the files of this commit, to push the result on top of it, and to call
     /// [`Writer::pushed`]. Without a commit, the push begins the branch.
     Push(Option<CommitId>),
     /// To edit the files of this commit, to admit the result as an unpushed commit, and to call
     /// [`Writer::pushed`].
     Apply(CommitId),
-    /// To consider the pushed commit.
+    /// To sync the pushed commit.
     Admit(CommitId),
     /// To ask again when State has changed, and after a while to give up with this failure.
     Wait(CommitFailure),
-    /// To tell the writers that this commit has their writes.
+    /// To report to the writers that this commit has their writes.
     Answer(CommitId),
 }
 
@@ -61,7 +61,8 @@ pub enum PushEnd {
     Moved,
 }
 
-/// Decides on which commit writes are made, how often they are tried, and what the writers hear.
+/// Decides on which commit writes are made, how often they are tried, and the result for the
+/// writers.
 #[derive(Clone, Debug)]
 pub struct Writer {
     kind: WriteKind,
@@ -74,7 +75,7 @@ pub struct Writer {
 #[derive(Clone, Debug)]
 enum Step {
     Begin,
-    Look,
+    Fetch,
     Push,
     Apply,
     Admit(CommitId),
@@ -89,10 +90,10 @@ impl Writer {
         Self { kind, tip, pushes: 0, step: Step::Begin }
     }
 
-    /// The next work, or what the writers hear in place of an answer.
+    /// The next work, or the error for the writers.
     pub fn next(&mut self, view: &View) -> Result<WriteWork, CommitFailure> {
         match self.step.clone() {
-            Step::Begin if view.head().is_none() => Ok(WriteWork::Look),
+            Step::Begin if view.head().is_none() => Ok(WriteWork::Fetch),
             Step::Begin if self.kind == WriteKind::Operation && is_behind(view) => {
                 self.base(view).map(WriteWork::Apply)
             }
@@ -100,10 +101,10 @@ impl Writer {
             Step::Begin if held_rollback(view).is_none() => {
                 Ok(WriteWork::Push(Some(self.base(view)?)))
             }
-            Step::Begin => Ok(WriteWork::Look),
+            Step::Begin => Ok(WriteWork::Fetch),
             Step::Apply => self.base(view).map(WriteWork::Apply),
-            Step::Look if self.pushes < PUSHES_MAX => Ok(WriteWork::Look),
-            Step::Look => Err(CommitFailure::not_now("the branch keeps moving: try again")),
+            Step::Fetch if self.pushes < PUSHES_MAX => Ok(WriteWork::Fetch),
+            Step::Fetch => Err(CommitFailure::not_now("the branch keeps moving: try again")),
             Step::Push => {
                 let Some(tip) = &self.tip else { return Ok(WriteWork::Push(None)) };
                 let base = self.base(view)?;
@@ -119,13 +120,13 @@ impl Writer {
                 self.step = Step::Judge(commit.clone());
                 Ok(WriteWork::Admit(commit))
             }
-            Step::Judge(commit) => judge(view, commit),
+            Step::Judge(commit) => after_sync(view, commit),
             Step::Keep => self.base(view).map(WriteWork::Answer),
         }
     }
 
     /// Notes the tip of the branch; `None` for a repository without any branch.
-    pub fn looked(&mut self, tip: Option<CommitId>) {
+    pub fn fetched(&mut self, tip: Option<CommitId>) {
         (self.tip, self.step) = (tip, Step::Push);
     }
 
@@ -145,7 +146,7 @@ impl Writer {
             PushEnd::Done(commit) => Step::Admit(commit),
             PushEnd::Applied(commit) => Step::Judge(commit),
             PushEnd::Nothing => Step::Keep,
-            PushEnd::Moved => Step::Look,
+            PushEnd::Moved => Step::Fetch,
         };
     }
 
@@ -181,8 +182,8 @@ fn held_rollback(view: &View) -> Option<CommitFailure> {
     )))
 }
 
-/// What follows once a pushed commit was considered.
-fn judge(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure> {
+/// What follows once a pushed commit was synced.
+fn after_sync(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure> {
     let is_head = view.head().is_some_and(|head| head.commit == commit);
     if is_head
         || unpushed::base(view, MAIN_SOURCE).as_ref() == Some(&commit)

@@ -32,7 +32,7 @@ use crate::{
         members,
         silence::{ImpairedServers, LeaderSilence},
     },
-    nudge::Nudge,
+    nudge::SyncTrigger,
     settings::{self, Settings},
     state_machine::StateMachine,
 };
@@ -61,22 +61,23 @@ impl Components {
         let (keys, reports) = (keyring.keys(), SharedAgents::default());
         let opener = Opener::new(store.shared(), Arc::new(source::age_keys(&config.source)?));
         let (spec, signers) = (source::spec(&config.source), source::signers(&config.source)?);
-        let importer = SourceSync::new(store.shared(), mirror.clone(), MAIN_SOURCE, spec, signers)
-            .with_keyring(opener.keyring())
-            .with_node_return_seconds(timing.node_return_seconds)
-            .with_fetch_seconds(config.source.fetch_seconds);
+        let main_source =
+            SourceSync::new(store.shared(), mirror.clone(), MAIN_SOURCE, spec, signers)
+                .with_keyring(opener.keyring())
+                .with_node_return_seconds(timing.node_return_seconds)
+                .with_fetch_seconds(config.source.fetch_seconds);
         let agents = Dispatch::new(
             store.clone(),
             (reports.clone(), timing.node_return_seconds),
             (opener.clone(), keys.clone()),
             stop.clone(),
         );
-        let nudge = Nudge {
+        let nudge = SyncTrigger {
             store: store.clone(),
-            main: importer.nudge(),
+            main: main_source.nudge(),
             branches: Arc::default(),
             sources: Arc::new(Sources::new(store.shared(), dir, mirror.remote(), opener.clone())),
-            telling: Arc::default(),
+            notification: Arc::default(),
         };
         let rotations = Rotations {
             store: store.clone(),
@@ -93,11 +94,11 @@ impl Components {
             store,
             leader_silence: LeaderSilence::default(),
             impaired: ImpairedServers::default(),
-            importer: Arc::new(importer),
+            main_source: Arc::new(main_source),
             mirror,
             agents,
             opener,
-            exports: Arc::default(),
+            status_writes: Arc::default(),
             notices: Arc::default(),
             drives: Arc::default(),
             hook_secret: source::hook_secret(&config.source)?,
@@ -111,7 +112,8 @@ impl Components {
 
     /// The services of the port with TLS, and the routes of the metrics port.
     pub(crate) fn routes(&self, config: &ServerConfig) -> Result<(Services, Router), Error> {
-        let Backend { store, agents, keys, settings, importer, nudge, pages, .. } = &*self.backend;
+        let Backend { store, agents, keys, settings, main_source, nudge, pages, .. } =
+            &*self.backend;
         let joins = Joins {
             store: store.clone(),
             agents: agents.clone(),
@@ -121,7 +123,7 @@ impl Components {
             settings: settings.clone(),
         };
         let apiserver::Routers { tls, plain } = apiserver::routers(self.backend.clone());
-        let forwarded = forward::router(store.clone(), importer.clone(), nudge.clone())
+        let forwarded = forward::router(store.clone(), main_source.clone(), nudge.clone())
             .merge(forward::pages(pages.clone()))
             .merge(settings::sync::router(settings.clone()));
         let audited = join::router(Arc::new(joins)).merge(rotation::router(self.rotations.clone()));
@@ -144,7 +146,7 @@ impl Components {
         address: SocketAddr,
         stop: &CancellationToken,
     ) {
-        let Backend { store, keys, extensions, importer, nudge, .. } = &*self.backend;
+        let Backend { store, keys, extensions, main_source, nudge, .. } = &*self.backend;
         match config.network.cluster("").map(|network| network.ipv6) {
             Ok(Some(ranges)) => loops.spawn(ipv6::run(store.clone(), ranges, stop.clone())),
             Ok(None) => {}
@@ -152,7 +154,7 @@ impl Components {
             Err(why) => tracing::warn!(event = "settings not used", why),
         }
         if config.advertise.is_some() {
-            let announce = members::tell_address(store.clone(), address);
+            let announce = members::announce_address(store.clone(), address);
             let announce = stop.clone().run_until_cancelled_owned(announce);
             loops.spawn(async { announce.await.unwrap_or_default() });
         }
@@ -160,8 +162,8 @@ impl Components {
         loops.spawn(signer::run(store.clone(), keys.clone(), stop.clone()));
         loops.spawn(aggregation::run(extensions.clone(), self.catalog, stop.clone()));
         loops.spawn(self.rotations.run(stop.clone()));
-        loops.spawn(Previewer::new(importer.clone()).run(nudge.branches.clone(), stop.clone()));
-        loops.spawn(importer.clone().run(stop.clone()));
+        loops.spawn(Previewer::new(main_source.clone()).run(nudge.branches.clone(), stop.clone()));
+        loops.spawn(main_source.clone().run(stop.clone()));
         let (sources, stop) = (nudge.sources.clone(), stop.clone());
         loops.spawn(async move { sources.run(stop).await });
     }

@@ -14,7 +14,7 @@ use pki::{FrontProxyCa, TrustAnchors};
 use rustls::ClientConfig;
 use tokio::{sync::watch, time::timeout};
 
-use super::{Store, certificates::keys::Keys, http::node_client::ask_node};
+use super::{Store, certificates::keys::Keys, http::node_client::send_to_node};
 
 /// The time for a request of the server itself, as in Kubernetes' checks of availability.
 const OWN_REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ impl ExtensionClient {
         let connection = {
             let (view, agents) = (self.store.view(), self.store.tls());
             let to = (server.namespace.as_str(), server.service.as_str(), server.port);
-            let ask = |node, request| ask_node(&view, agents, node, request);
+            let ask = |node, request| send_to_node(&view, agents, node, request);
             // The 404 for a missing Service would tell a client that its object is gone.
             let connection = connect_to_service(&view, to, ask).await;
             connection.map_err(|failure| Failure::unavailable(failure.message))?

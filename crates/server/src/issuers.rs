@@ -90,13 +90,13 @@ impl Issuers {
         match found {
             Ok(user) => Some(user),
             Err(why) => {
-                self.tell(token.issuer(), &why);
+                self.log_failure(token.issuer(), &why);
                 None
             }
         }
     }
 
-    fn tell(&self, issuer: &str, why: &str) {
+    fn log_failure(&self, issuer: &str, why: &str) {
         let mut last = self.last_line.lock().unwrap_or_else(PoisonError::into_inner);
         if last.is_none_or(|last| last.elapsed() >= TELL_EVERY) {
             *last = Some(Instant::now());

@@ -168,7 +168,7 @@ impl Receiver {
     ) -> bool {
         let receiver = &self.name;
         let (id, sent) = match work {
-            NoticeWork::Send(id, notice) => (id, self.tell(view, &notice).await),
+            NoticeWork::Send(id, notice) => (id, self.send_notice(view, &notice).await),
             NoticeWork::Drop(id) => {
                 (id, Err(Failure::Never("nobody took it for a day".to_owned())))
             }
@@ -192,7 +192,7 @@ impl Receiver {
         done.is_ok()
     }
 
-    async fn tell(&self, view: &View, notice: &Notice) -> Result<(), Failure> {
+    async fn send_notice(&self, view: &View, notice: &Notice) -> Result<(), Failure> {
         let content = report::notice(view, self.kind, &self.context, notice);
         self.deliver(content, &report::notice_id(view, notice)).await
     }

@@ -9,24 +9,24 @@ use gitops::Sources;
 use tokio::sync::Notify;
 
 use super::Store;
-use crate::http::leader_client::{News, ask_look};
+use crate::http::leader_client::{SyncScope, request_sync};
 
 /// The state of the messages to the leader. All news that arrive during one message are sent in one
 /// further message.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) enum Telling {
+pub(super) enum LeaderNotification {
     /// No message is under way.
     #[default]
     Silent,
     /// A message with all news is under way.
     Busy,
     /// A message is under way, and these news are sent next.
-    Again(News),
+    Again(SyncScope),
 }
 
-impl Telling {
+impl LeaderNotification {
     /// Records news; returns whether the caller must start a message.
-    fn note(&mut self, news: News) -> bool {
+    fn note(&mut self, news: SyncScope) -> bool {
         let begins = *self == Self::Silent;
         *self = match *self {
             Self::Silent => Self::Busy,
@@ -37,7 +37,7 @@ impl Telling {
     }
 
     /// The news for the next message, after the leader has received one.
-    fn next(&mut self) -> Option<News> {
+    fn next(&mut self) -> Option<SyncScope> {
         match std::mem::take(self) {
             Self::Again(news) => {
                 *self = Self::Busy;
@@ -50,19 +50,19 @@ impl Telling {
 
 /// The loops to wake.
 #[derive(Clone)]
-pub(super) struct Nudge {
+pub(super) struct SyncTrigger {
     pub(super) store: Store,
     /// Wakes the importer of the main source.
     pub(super) main: Arc<Notify>,
     /// Wakes the loop that plans branches.
     pub(super) branches: Arc<Notify>,
     pub(super) sources: Arc<Sources>,
-    pub(super) telling: Arc<Mutex<Telling>>,
+    pub(super) notification: Arc<Mutex<LeaderNotification>>,
 }
 
-impl Nudge {
+impl SyncTrigger {
     /// Wakes the loops of this server and of the leader.
-    pub(super) fn send(&self, news: News) {
+    pub(super) fn send(&self, news: SyncScope) {
         self.here(news);
         if self.store.is_leader() || !self.lock().note(news) {
             return;
@@ -73,30 +73,30 @@ impl Nudge {
         tokio::spawn(async move {
             let mut news = Some(news);
             while let Some(now) = news {
-                this.tell_leader(now).await;
+                this.notify_leader(now).await;
                 news = this.lock().next();
             }
         });
     }
 
-    async fn tell_leader(&self, news: News) {
+    async fn notify_leader(&self, news: SyncScope) {
         let leader = self.store.roles().borrow().leader.clone();
         let Some(leader) = leader.filter(|_| !self.store.is_leader()) else { return };
-        if let Err(error) = ask_look(self.store.tls(), &leader, news).await {
+        if let Err(error) = request_sync(self.store.tls(), &leader, news).await {
             tracing::warn!(event = "leader not told to look", leader = leader.id, %error);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Telling> {
-        self.telling.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LeaderNotification> {
+        self.notification.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Wakes the loops of this server.
-    pub(super) fn here(&self, news: News) {
-        if news == News::All {
+    pub(super) fn here(&self, news: SyncScope) {
+        if news == SyncScope::All {
             self.main.notify_one();
         }
-        if news != News::Sources {
+        if news != SyncScope::Sources {
             self.branches.notify_one();
         }
         self.sources.nudge();
@@ -109,13 +109,13 @@ mod tests {
 
     #[test]
     fn however_many_tell_us_the_leader_hears_it_once_more() {
-        let mut telling = Telling::default();
-        assert!(telling.note(News::Sources));
-        for news in [News::Branches, News::All, News::Sources, News::Branches] {
-            assert!(!telling.note(news));
+        let mut notification = LeaderNotification::default();
+        assert!(notification.note(SyncScope::Sources));
+        for news in [SyncScope::Branches, SyncScope::All, SyncScope::Sources, SyncScope::Branches] {
+            assert!(!notification.note(news));
         }
-        assert_eq!((telling.next(), telling.next()), (Some(News::All), None));
-        assert!(telling.note(News::Branches), "and then it begins anew");
-        assert_eq!(telling.next(), None);
+        assert_eq!((notification.next(), notification.next()), (Some(SyncScope::All), None));
+        assert!(notification.note(SyncScope::Branches), "and then it begins anew");
+        assert_eq!(notification.next(), None);
     }
 }

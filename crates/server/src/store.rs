@@ -9,7 +9,7 @@ use state::{Command, Draft, ENTRY_BYTES_MAX, Entry, Outcome, Purpose, Quota, Ref
 use tokio::sync::watch;
 
 use super::{clock, settings::ActiveSettings, state_machine::StateMachine};
-use crate::http::leader_client::ask;
+use crate::http::leader_client::forward_entry;
 
 /// Most attempts to propose an entry whose result is uncertain. Each attempt waits for an election
 /// to end.
@@ -154,18 +154,18 @@ impl Store {
     }
 
     async fn propose_here(&self, bytes: Vec<u8>) -> Result<Vec<Outcome>, ProposeError> {
-        let mut fate = Fate::default();
+        let mut attempts = Attempts::default();
         for _ in 0..PROPOSE_TRIES_MAX {
             match self.node.propose(bytes.clone()).await {
                 Ok(outcomes) => return Ok(outcomes),
-                Err(error @ ProposeError::Uncertain) => fate.note(error),
+                Err(error @ ProposeError::Uncertain) => attempts.note(error),
                 Err(error) => {
-                    fate.note(error);
+                    attempts.note(error);
                     break;
                 }
             }
         }
-        Err(fate.error())
+        Err(attempts.error())
     }
 
     /// The TLS settings for connections to other servers.
@@ -187,12 +187,12 @@ impl Store {
     }
 
     async fn propose_at_leader(&self, bytes: Vec<u8>) -> Result<Vec<Outcome>, ProposeError> {
-        let mut fate = Fate::default();
+        let mut attempts = Attempts::default();
         for _ in 0..HOPS_MAX {
             let proposed = match self.node.propose(bytes.clone()).await {
                 Err(ProposeError::NotLeader { leader: Some(leader) }) => {
                     // Boxed, since its kilobytes of TLS would be moved with each write of a leader.
-                    Box::pin(ask(self.tls(), &leader, bytes.clone())).await
+                    Box::pin(forward_entry(self.tls(), &leader, bytes.clone())).await
                 }
                 here => here,
             };
@@ -200,14 +200,14 @@ impl Store {
                 Ok(outcomes) => return self.shown(outcomes).await,
                 Err(error) => {
                     tracing::debug!(event = "write not done yet", %error);
-                    fate.note(error);
+                    attempts.note(error);
                 }
             }
-            if !fate.is_open() {
+            if !attempts.is_open() {
                 break;
             }
         }
-        Err(fate.error())
+        Err(attempts.error())
     }
 
     /// An entry with a new request id, as the bytes that the log holds, in the newest format that
@@ -259,13 +259,13 @@ fn encoded(entry: &Entry) -> Result<Vec<u8>, ProposeError> {
 
 /// The results of the failed attempts to propose an entry.
 #[derive(Debug, Default)]
-struct Fate {
+struct Attempts {
     /// Whether one of the attempts may have written the entry.
     may_be_done: bool,
     last: Option<ProposeError>,
 }
 
-impl Fate {
+impl Attempts {
     fn note(&mut self, error: ProposeError) {
         let unknown = matches!(error, ProposeError::Uncertain | ProposeError::Stopped(_));
         self.may_be_done |= unknown;
@@ -297,9 +297,9 @@ mod tests {
     use super::*;
 
     fn after(errors: Vec<ProposeError>) -> (bool, ProposeError) {
-        let mut fate = Fate::default();
-        errors.into_iter().for_each(|error| fate.note(error));
-        (fate.is_open(), fate.error())
+        let mut attempts = Attempts::default();
+        errors.into_iter().for_each(|error| attempts.note(error));
+        (attempts.is_open(), attempts.error())
     }
 
     #[test]

@@ -13,7 +13,7 @@ use pki::{Answer, AskLimits, ExternalClient, TrustAnchors, ask_over};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::{Store, http::node_client::ask_node};
+use super::{Store, http::node_client::send_to_node};
 
 /// Most bytes of an answer, which may have a patch that replaces the whole object.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -105,7 +105,7 @@ impl Caller {
         let (view, tls) = (self.store.view(), self.store.tls());
         let port = service.port.unwrap_or(PORT);
         let to = (service.namespace.as_str(), service.name.as_str(), port);
-        let ask = |node, request| ask_node(&view, tls, node, request);
+        let ask = |node, request| send_to_node(&view, tls, node, request);
         connect_to_service(&view, to, ask).await.map_err(|failure| failure.message)
     }
 }

@@ -95,7 +95,7 @@ impl World {
     fn write_to_git(&mut self, work: PublishWork) -> Result<(), String> {
         let commands = match work {
             PublishWork::Notify(commands) => commands,
-            PublishWork::Show(view, scope) => {
+            PublishWork::PushStatus(view, scope) => {
                 let term = self.log.term;
                 let Some(commit) = leader::status_commit(&view, term, scope) else { return Ok(()) };
                 if self.planted == Some(Defect::EarlyExport) {

@@ -8,8 +8,8 @@ use controllers::{
 };
 use kinds::GitSourceSpec;
 use leader::{
-    Agents, Driver, DriverConfig, Follower, KeepWork, Keeper, Notifier, PublishWork, Publisher,
-    Pusher, Session,
+    Agents, Driver, DriverConfig, Notifier, PublishWork, Publisher, Pusher, RepairWork, Repairer,
+    Session, SourcePoller,
 };
 use model::{ClockWatch, Clocks, NodeName, Timestamp};
 use state::{MAIN_SOURCE, View};
@@ -18,7 +18,7 @@ use state::{MAIN_SOURCE, View};
 #[derive(Clone, Debug)]
 pub(super) enum SourceWork {
     /// To hold the source, or this unit of it, at its running commit.
-    Keep(String, KeepWork),
+    Keep(String, RepairWork),
     /// To look at the repository.
     Look,
 }
@@ -36,8 +36,8 @@ pub(super) enum Push {
 #[derive(Debug)]
 pub(super) struct FollowedSource {
     spec: GitSourceSpec,
-    pub(super) follower: Follower,
-    pub(super) keeper: Keeper,
+    pub(super) follower: SourcePoller,
+    pub(super) keeper: Repairer,
     pub(super) pusher: Pusher,
     /// The end of a fetch that takes a while.
     pub(super) fetched_at: Option<Timestamp>,
@@ -104,7 +104,7 @@ impl Leadership {
         wanted.insert(MAIN_SOURCE, GitSourceSpec::default());
         self.sources.retain(|name, source| wanted.get(name.as_str()) == Some(&source.spec));
         for (name, spec) in wanted {
-            let (follower, keeper) = (Follower::new(name), Keeper::new(name));
+            let (follower, keeper) = (SourcePoller::new(name), Repairer::new(name));
             let (pusher, fetched_at) = (Pusher::new(name), None);
             let new = FollowedSource { spec, follower, keeper, pusher, fetched_at };
             self.sources.entry(name.to_owned()).or_insert(new);

@@ -138,8 +138,12 @@ impl World {
     /// rest, and planning by changes has the same result as planning for all objects.
     fn examine_plans(&mut self, view: &View) {
         let (Some(leading), clocks) = (&self.leading, self.clocks()) else { return };
-        let planned =
-            leading.driver.anew().next(view, &leading.agents, ServerFacts::default(), clocks);
+        let planned = leading.driver.with_full_resync().next(
+            view,
+            &leading.agents,
+            ServerFacts::default(),
+            clocks,
+        );
         if let Some(planned) = planned.into_iter().next() {
             let (who, key, what) = (planned.controller, planned.key, planned.commands);
             self.fail(format!("at rest, and {who} still wants to change {key}: {what:?}"));

@@ -7,7 +7,7 @@ use controllers::{
     survivors::Patience,
 };
 use kinds::GitSourceSpec;
-use leader::{Admission, AdmissionWork, KeepWork, Tip, Verdict, poll_after};
+use leader::{CommitSync, CommitSyncWork, RepairWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
 use state::{Command, MAIN_SOURCE, View};
 
@@ -85,14 +85,14 @@ impl World {
             && let Some((source, work)) = leading.next_for_sources(&view, now, clock)
         {
             match work {
-                SourceWork::Keep(_, KeepWork::RollBack(bad)) => {
+                SourceWork::Keep(_, RepairWork::RollBack(bad)) => {
                     if self.roll_back(&view, &bad).is_err()
                         && let Some(source) = self.followed(&source)
                     {
                         source.keeper.postpone(&bad, clock);
                     }
                 }
-                SourceWork::Keep(unit, KeepWork::Restore(lost)) => {
+                SourceWork::Keep(unit, RepairWork::Restore(lost)) => {
                     self.restore(&unit, &view, &lost);
                 }
                 SourceWork::Look => self.look_after_fetch(&source, &view),
@@ -144,7 +144,7 @@ impl World {
             Err(error) => self.fail(format!("the source cannot be told: {error}")),
         }
         let Some(source) = self.followed(source) else { return };
-        source.follower.looked(result.is_ok(), now, |failures| poll_after(POLL, failures, 0.0));
+        source.follower.fetched(result.is_ok(), now, |failures| poll_after(POLL, failures, 0.0));
     }
 
     /// Restores objects that the running commit has and the cluster has lost.
@@ -209,15 +209,15 @@ impl World {
         candidate: Candidate,
         first: Vec<Command>,
     ) -> Result<Option<Verdict>, LookError> {
-        let mut admission = Admission::new(view, candidate, first);
-        while let Some(work) = admission.next(self.clocks().now).map_err(not_recorded)? {
+        let mut commit_sync = CommitSync::new(view, candidate, first);
+        while let Some(work) = commit_sync.next(self.clocks().now).map_err(not_recorded)? {
             // No webhook is there to be asked.
-            let AdmissionWork::Propose(commands) = work else { continue };
+            let CommitSyncWork::Propose(commands) = work else { continue };
             let outcomes = self.propose(commands);
             let outcomes = outcomes.map_err(|_| not_recorded("another server leads"))?;
-            admission.ended(outcomes, |problems| problems).map_err(not_recorded)?;
+            commit_sync.ended(outcomes, |problems| problems).map_err(not_recorded)?;
         }
-        Ok(admission.verdict())
+        Ok(commit_sync.verdict())
     }
 
     /// The addresses and nodes that the status branch has, for a cluster that runs no commit yet.

@@ -49,9 +49,9 @@ impl World {
                     let clock = self.clocks().now;
                     let due = leader::concerns(&view, source, (&tip, true), &mut files, clock);
                     let claims = self.claims(&view, &tip.commit, &due);
-                    round.judge(due, claims);
+                    round.set_due(due, claims);
                 }
-                Some(UnitsWork::Judge { unit, taken }) => {
+                Some(UnitsWork::Sync { unit, taken }) => {
                     if let Err(error) = self.judge(&unit, &tip.commit, &taken) {
                         round.failed();
                         failed = Some(error);

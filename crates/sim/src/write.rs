@@ -110,13 +110,13 @@ impl World {
         loop {
             let view = self.view().ok_or_else(|| CommitFailure::not_now("nobody leads"))?;
             match writer.next(&view)? {
-                WriteWork::Look if !self.repository.answers() => {
+                WriteWork::Fetch if !self.repository.answers() => {
                     writer.failed(CommitFailure::not_now(UNREACHABLE))?;
                 }
-                WriteWork::Look => {
+                WriteWork::Fetch => {
                     let tip = self.repository.tip.clone();
                     tip.iter().try_for_each(|tip| self.consider_main(tip))?;
-                    writer.looked(tip);
+                    writer.fetched(tip);
                 }
                 WriteWork::Push(parent) => {
                     match self.store_commit(&view, name, request, parent.as_ref())? {

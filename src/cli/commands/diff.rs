@@ -75,7 +75,7 @@ pub(crate) async fn run(command: &Command) -> Result<(), Error> {
 fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, Error> {
     let dir = command.files.as_path();
     let around =
-        if command.alone { None } else { Worktree::around(dir).map_err(|e| wrong(dir, &e))? };
+        if command.alone { None } else { Worktree::discover(dir).map_err(|e| wrong(dir, &e))? };
     let desk = match (around, &command.revision) {
         (Some(desk), _) => desk,
         (None, Some(revision)) => return Ok(ChangeSource::There(revision.clone())),
@@ -96,7 +96,7 @@ fn find(command: &Command, running: Option<&CommitId>) -> Result<ChangeSource, E
 
 /// The folder by itself, without history.
 fn whole(dir: &Path) -> Result<ChangeSource, Error> {
-    let desk = Worktree::alone(dir).map_err(|e| wrong(dir, &e))?;
+    let desk = Worktree::without_repository(dir).map_err(|e| wrong(dir, &e))?;
     let new = desk.draft(&nobody()).map_err(|e| wrong(dir, &e))?;
     let pack = desk.pack(None, &new).map_err(|e| wrong(dir, &e))?;
     Ok(ChangeSource::Here { old: None, new, pack })

@@ -71,20 +71,20 @@ fn vet(dir: &Path, live_namespaces: &[String]) -> Result<VetReport, Error> {
 fn drafted(dir: &Path) -> git::Result<(Worktree, CommitId, String)> {
     let (top, folder) = repository(dir);
     let nobody = Person { name: "you".into(), email: "you@localhost".into(), at: machine::now() };
-    let around = Worktree::around(&top).ok().flatten();
+    let around = Worktree::discover(&top).ok().flatten();
     let around = match around {
         Some(desk) if desk.ignores(&folder) => None,
         // Git may refuse the repository: it belongs to another user, or a merge is not finished.
         Some(desk) => desk.draft(&nobody).ok().map(|commit| (desk, commit)),
         None => {
-            let desk = Worktree::alone(&top)?;
+            let desk = Worktree::without_repository(&top)?;
             Some((desk.draft(&nobody)?, desk)).map(|(commit, desk)| (desk, commit))
         }
     };
     if let Some((desk, commit)) = around {
         return Ok((desk, commit, folder));
     }
-    let desk = Worktree::alone(dir)?;
+    let desk = Worktree::without_repository(dir)?;
     let commit = desk.draft(&nobody)?;
     Ok((desk, commit, String::new()))
 }

@@ -25,13 +25,13 @@ fn a_base_stays_what_it_was_first() {
     for url in [world.url(), server.url("origin.git")] {
         let mirror = world.mirror_of(&format!("mirror-{}", url.len()), &url);
         let (bases, name) = (mirror.bases(true), (url.as_str(), NAME));
-        assert!(bases.kept(name, None).unwrap().is_none());
+        assert!(bases.cached(name, None).unwrap().is_none());
         let fetched = bases.fetch(name, None, WITHIN).unwrap();
         assert_eq!((text(&fetched, "web/a.yaml").as_deref(), &fetched.1), (Some("first"), &first));
 
         let second = world.commit(&[("web/a.yaml", "second")], "second");
         tag(&world, NAME);
-        let kept = bases.kept(name, None).unwrap().unwrap();
+        let kept = bases.cached(name, None).unwrap().unwrap();
         assert_eq!(text(&kept, "web/a.yaml").as_deref(), Some("first"));
         // Another server, which knows the tag's commit, fetches the same content.
         let other = world.mirror_of(&format!("other-{}", url.len()), &url).bases(true);
@@ -41,8 +41,8 @@ fn a_base_stays_what_it_was_first() {
         // first one.
         let later = world.mirror_of(&format!("later-{}", url.len()), &url).bases(true);
         assert_eq!(later.fetch(name, None, WITHIN).unwrap().1, second);
-        assert!(later.kept(name, Some(&first)).unwrap().is_none());
-        assert!(later.kept(name, Some(&second)).unwrap().is_some());
+        assert!(later.cached(name, Some(&first)).unwrap().is_none());
+        assert!(later.cached(name, Some(&second)).unwrap().is_some());
 
         git(&world.work(), &["reset", "-q", "--hard", first.as_str()]);
         world.push();
@@ -133,7 +133,7 @@ fn bases_that_nobody_names_go() {
     }
     bases.fetch((&url, "v3"), None, WITHIN).unwrap();
     bases.tidy([(url.as_str(), NAME)].into_iter()).unwrap();
-    let is_kept = |at: &str| bases.kept((&url, at), None).unwrap().is_some();
+    let is_kept = |at: &str| bases.cached((&url, at), None).unwrap().is_some();
     assert_eq!([NAME, "v2", "v3"].map(is_kept), [true, false, true]);
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 2);
 }

@@ -14,7 +14,7 @@ fn a_working_tree_is_a_commit_that_is_written_nowhere() {
     mirror.fetch(WITHIN).unwrap();
     let work = world.work();
     let write = |path: &str, text: &str| fs::write(work.join(path), text).unwrap();
-    let desk = || Worktree::around(&work).unwrap().unwrap();
+    let desk = || Worktree::discover(&work).unwrap().unwrap();
     assert_eq!(desk().draft(&person()).unwrap(), first, "nothing differs");
     write("a.yaml", "a: 2\n");
     write(".gitignore", "ignored.yaml\n");
@@ -40,7 +40,7 @@ fn a_working_tree_is_a_commit_that_is_written_nowhere() {
     assert_eq!(state(), before, "looking changes nothing");
 
     // A folder is read by itself, without the repository around it.
-    let alone = Worktree::alone(&work.join("sub")).unwrap();
+    let alone = Worktree::without_repository(&work.join("sub")).unwrap();
     let whole = alone.draft(&person()).unwrap();
     let other = world.mirror("other");
     other.take_pack(&alone.pack(None, &whole).unwrap()).unwrap();
@@ -48,11 +48,11 @@ fn a_working_tree_is_a_commit_that_is_written_nowhere() {
     assert_eq!(read, Some(b"n: 1\n".to_vec()));
     assert!(!work.join("sub/.git").exists(), "nothing is left beside the files");
 
-    let bare = Worktree::around(&world.origin()).unwrap().unwrap();
+    let bare = Worktree::discover(&world.origin()).unwrap().unwrap();
     let refused = bare.draft(&person()).unwrap_err();
     assert!(matches!(refused, Error::Argument { .. }), "{refused:?}");
     assert_eq!(bare.revision("main~0"), Some(first));
     assert_eq!(bare.revision("nowhere"), None);
     let nowhere = tempfile::tempdir().unwrap();
-    assert!(Worktree::around(nowhere.path()).unwrap().is_none());
+    assert!(Worktree::discover(nowhere.path()).unwrap().is_none());
 }

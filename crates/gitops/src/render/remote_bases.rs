@@ -85,7 +85,7 @@ impl RemoteBases {
     pub(crate) fn prefetch(&self) -> git::Result<()> {
         let within = Duration::from_secs(FETCH_SECONDS_MAX);
         for (base, id) in self.remembered() {
-            if self.kept.kept(name_of(&base), Some(id))?.is_none()
+            if self.kept.cached(name_of(&base), Some(id))?.is_none()
                 && let Err(failure) = self.fetch(&base, Some(id), within)
             {
                 tracing::debug!(event = "base not kept up", %base, why = failure.why());
@@ -105,7 +105,7 @@ impl RemoteBases {
             Some(_) => self.kept.fetch(name_of(base), pinned, within),
             None => {
                 let bytes = remote_file::read(&self.kept, &base.url, within)?;
-                self.kept.keep_file((&base.url, FILE), &bytes, pinned)
+                self.kept.store_file((&base.url, FILE), &bytes, pinned)
             }
         };
         kept.map_err(|error| Failure::of(&error))
@@ -166,7 +166,7 @@ impl<'a> OpenBases<'a> {
             let opened = if known.len() >= BASES_MAX {
                 let why = format!("the commit builds on more than {BASES_MAX} other repositories");
                 Err(Failure::Never(why))
-            } else if let Some(opened) = self.bases.kept.kept(name_of(base), pinned)? {
+            } else if let Some(opened) = self.bases.kept.cached(name_of(base), pinned)? {
                 Ok(opened)
             } else {
                 self.lacking.insert(base.clone());

@@ -154,7 +154,7 @@ impl StatusWriter {
     async fn perform(&self, work: PublishWork) -> Result<(), Error> {
         let commands = match work {
             PublishWork::Notify(commands) => commands,
-            PublishWork::Show(view, scope) => {
+            PublishWork::PushStatus(view, scope) => {
                 let term = self.store.roles().borrow().term;
                 if !status(&self.mirror, (&view, scope), term, &self.stats).await? {
                     return Ok(());

@@ -44,23 +44,23 @@ fn large_commit() -> Candidate {
 /// Admits the commit, while a program changes the Deployment after each of the first entries.
 /// Returns the number of entries.
 fn admit(cluster: &mut Cluster, changes: u128) -> Result<u128, Refusal> {
-    let mut admission = Admission::new(cluster.state.view(), large_commit(), Vec::new());
+    let mut commit_sync = CommitSync::new(cluster.state.view(), large_commit(), Vec::new());
     let mut entries = 0;
-    while let Some(work) = admission.next(at(60)).unwrap() {
-        let AdmissionWork::Propose(commands) = work else { continue };
+    while let Some(work) = commit_sync.next(at(60)).unwrap() {
+        let CommitSyncWork::Propose(commands) = work else { continue };
         entries += 1;
         let (mut draft, id) = (Draft::new(commands), RequestId(1000 + entries));
         let entry = draft.entry(cluster.state.view(), id, at(60), LOG_VERSION);
         let outcomes = cluster.state.apply(entry);
         assert_eq!(draft.again(&outcomes), None);
-        admission.ended(outcomes, |problems| problems)?;
+        commit_sync.ended(outcomes, |problems| problems)?;
         if entries <= changes {
             let mut value = web(cluster);
             value["metadata"]["finalizers"] = json!([format!("example.org/hold-{entries}")]);
             cluster.put(&value);
         }
     }
-    assert_eq!(admission.verdict(), Some(Verdict::Admitted));
+    assert_eq!(commit_sync.verdict(), Some(Verdict::Admitted));
     Ok(entries)
 }
 

@@ -27,8 +27,8 @@ fn name(work: Option<PublishWork>) -> &'static str {
     match work {
         None => "nothing",
         Some(PublishWork::Notify(_)) => "notify",
-        Some(PublishWork::Show(_, StatusScope::Changes)) => "show",
-        Some(PublishWork::Show(_, StatusScope::All)) => "show all",
+        Some(PublishWork::PushStatus(_, StatusScope::Changes)) => "show",
+        Some(PublishWork::PushStatus(_, StatusScope::All)) => "show all",
         Some(PublishWork::Note(..)) => "note",
     }
 }
@@ -73,11 +73,11 @@ fn a_branch_that_lost_commits_is_written_anew() {
     cluster.node("n2");
     let view = cluster.state.view();
     assert_eq!(name(publisher.next(view, at(3))), "nothing");
-    let Some(PublishWork::Show(shown, scope)) = publisher.next(view, at(4)) else { panic!() };
+    let Some(PublishWork::PushStatus(shown, scope)) = publisher.next(view, at(4)) else { panic!() };
     let changes = status_commit(&shown, 1, scope).unwrap();
     assert!(changes.continues && !changes.whole);
     publisher.lost();
-    let Some(PublishWork::Show(shown, scope)) = publisher.next(view, at(4)) else { panic!() };
+    let Some(PublishWork::PushStatus(shown, scope)) = publisher.next(view, at(4)) else { panic!() };
     let all = status_commit(&shown, 1, scope).unwrap();
     assert!(all.whole && all.files.len() > changes.files.len());
     publisher.ended(true, at(4));
@@ -140,19 +140,19 @@ fn only_an_operation_is_applied_while_the_remote_is_down() {
 fn a_source_is_looked_at_regularly_and_after_a_hint() {
     let cluster = Cluster::web();
     let view = cluster.state.view();
-    let mut follower = Follower::new("main");
-    let looks = |follower: &mut Follower, seconds| {
-        let looks = follower.next(view, at(seconds)) == Some(FollowWork::Look);
+    let mut poller = SourcePoller::new("main");
+    let looks = |poller: &mut SourcePoller, seconds| {
+        let looks = poller.next(view, at(seconds)) == Some(PollWork::Fetch);
         if looks {
-            follower.looked(true, at(seconds), |_| Duration::from_secs(30));
+            poller.fetched(true, at(seconds), |_| Duration::from_secs(30));
         }
         looks
     };
-    assert_eq!([0, 0, 29].map(|seconds| looks(&mut follower, seconds)), [true, false, false]);
-    assert_eq!(follower.wake_at(view, at(29)), at(30));
-    assert_eq!([30, 31].map(|seconds| looks(&mut follower, seconds)), [true, false]);
-    follower.hint();
-    assert_eq!([31, 31].map(|seconds| looks(&mut follower, seconds)), [true, false]);
+    assert_eq!([0, 0, 29].map(|seconds| looks(&mut poller, seconds)), [true, false, false]);
+    assert_eq!(poller.wake_at(view, at(29)), at(30));
+    assert_eq!([30, 31].map(|seconds| looks(&mut poller, seconds)), [true, false]);
+    poller.hint();
+    assert_eq!([31, 31].map(|seconds| looks(&mut poller, seconds)), [true, false]);
 }
 
 /// A reason in State must neither wait for the next regular look nor keep the leader busy.
@@ -171,16 +171,16 @@ fn a_commit_that_need_not_wait_any_more_is_judged_at_once() {
         "status": { "observedCommit": SECOND, "judged": judged },
     }));
     let view = cluster.state.view();
-    let mut follower = Follower::new("main");
-    assert_eq!(follower.next(view, at(0)), Some(FollowWork::Look));
-    follower.looked(true, at(0), |_| Duration::from_secs(300));
-    assert_eq!((follower.next(view, at(59)), follower.wake_at(view, at(59))), (None, at(60)));
+    let mut poller = SourcePoller::new("main");
+    assert_eq!(poller.next(view, at(0)), Some(PollWork::Fetch));
+    poller.fetched(true, at(0), |_| Duration::from_secs(300));
+    assert_eq!((poller.next(view, at(59)), poller.wake_at(view, at(59))), (None, at(60)));
     let mut looks = 0;
     for tenth in 600..700 {
         let now = Timestamp(START + tenth * 100);
-        if follower.next(view, now) == Some(FollowWork::Again) {
+        if poller.next(view, now) == Some(PollWork::Resync) {
             looks += 1;
-            follower.judged(true, now);
+            poller.synced(true, now);
         }
     }
     assert_eq!(looks, 7, "each pause is twice as long as the one before");
@@ -195,13 +195,13 @@ fn a_rollback_that_ends_with_an_error_is_tried_again_after_a_pause() {
     let bad = CommitName::new("main", &first());
     cluster.run(Command::Enqueue(OutboxItem::Revert(bad.clone())));
     let view = cluster.state.view();
-    let back = KeepWork::RollBack(bad.clone());
+    let back = RepairWork::RollBack(bad.clone());
     let back = Some(("main".to_owned(), back));
-    let mut keeper = Keeper::new("main");
-    assert_eq!(keeper.next(view, at(0)), back);
-    keeper.postpone(&bad, at(0));
-    assert_eq!((keeper.next(view, at(29)), keeper.wake_at(view, at(29))), (None, Some(at(30))));
-    assert_eq!(keeper.next(view, at(30)), back);
+    let mut repairer = Repairer::new("main");
+    assert_eq!(repairer.next(view, at(0)), back);
+    repairer.postpone(&bad, at(0));
+    assert_eq!((repairer.next(view, at(29)), repairer.wake_at(view, at(29))), (None, Some(at(30))));
+    assert_eq!(repairer.next(view, at(30)), back);
 }
 
 #[test]
@@ -212,12 +212,12 @@ fn a_lost_object_is_restored_and_again_after_ten_seconds() {
     let gone = Op::Delete { key: service.clone(), uid: String::new(), grace_seconds: None };
     cluster.run(Command::Write(vec![gone]));
     let view = cluster.state.view();
-    let mut keeper = Keeper::new("main");
-    let lost = Some(("main".to_owned(), KeepWork::Restore([service.clone()].into())));
-    assert_eq!(keeper.wake_at(view, at(0)), Some(at(0)));
-    assert_eq!(keeper.next(view, at(0)), lost);
-    assert_eq!((keeper.next(view, at(9)), keeper.wake_at(view, at(9))), (None, Some(at(10))));
-    assert_eq!(keeper.next(view, at(10)), lost);
+    let mut repairer = Repairer::new("main");
+    let lost = Some(("main".to_owned(), RepairWork::Restore([service.clone()].into())));
+    assert_eq!(repairer.wake_at(view, at(0)), Some(at(0)));
+    assert_eq!(repairer.next(view, at(0)), lost);
+    assert_eq!((repairer.next(view, at(9)), repairer.wake_at(view, at(9))), (None, Some(at(10))));
+    assert_eq!(repairer.next(view, at(10)), lost);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn a_write_gives_up_on_a_branch_that_keeps_moving() {
     let (mut writer, mut pushes) = (Writer::new(Some(first()), WriteKind::Change), 0);
     let failure = loop {
         match writer.next(cluster.state.view()) {
-            Ok(WriteWork::Look) => writer.looked(Some(first())),
+            Ok(WriteWork::Fetch) => writer.fetched(Some(first())),
             Ok(work) => {
                 assert_eq!(work, WriteWork::Push(Some(first())));
                 pushes += 1;

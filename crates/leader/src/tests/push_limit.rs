@@ -44,7 +44,7 @@ impl World {
             let commands = match work {
                 PublishWork::Notify(commands) => Some(commands),
                 _ if !self.is_remote_up => None,
-                PublishWork::Show(view, _) => Some(vec![Command::Exported(view.revision())]),
+                PublishWork::PushStatus(view, _) => Some(vec![Command::Exported(view.revision())]),
                 PublishWork::Note(_, commands) => Some(commands),
             };
             self.publisher.ended(commands.is_some(), now);

@@ -12,7 +12,7 @@ use model::{CommitId, CommitName};
 use report::{BranchLine, PlanReport};
 
 use super::Backend;
-use crate::http::leader_client::{News, ask_commit, ask_draft, ask_rollback};
+use crate::http::leader_client::{SyncScope, forward_commit, forward_draft, forward_rollback};
 
 impl GitOpsBackend for Backend {
     fn contains(&self, of: CommitName, commit: CommitId) -> BoxFuture<'_, bool> {
@@ -27,12 +27,12 @@ impl GitOpsBackend for Backend {
     }
 
     fn plan(&self, revision: String, merged: bool) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        self.importer.plan_revision(revision, merged).boxed()
+        self.main_source.plan_revision(revision, merged).boxed()
     }
 
     fn difference(&self, commit: CommitId) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         async move {
-            let found = self.importer.difference(&commit, &self.store.view()).await;
+            let found = self.main_source.difference(&commit, &self.store.view()).await;
             found.map_err(|e| Failure::unavailable(e.to_string()))
         }
         .boxed()
@@ -50,7 +50,7 @@ impl GitOpsBackend for Backend {
         new: CommitId,
         pack: Bytes,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
-        self.importer.plan_pack(old, new, pack, PlanMode::Pushed).boxed()
+        self.main_source.plan_pack(old, new, pack, PlanMode::Pushed).boxed()
     }
 
     fn compare(
@@ -61,7 +61,7 @@ impl GitOpsBackend for Backend {
         merged: bool,
     ) -> BoxFuture<'_, Result<PlanReport, Failure>> {
         let look = if merged { PlanMode::Merged } else { PlanMode::Drafted };
-        self.importer.plan_pack(old, new, pack, look).boxed()
+        self.main_source.plan_pack(old, new, pack, look).boxed()
     }
 
     fn rollback(&self, request: RollbackRequest) -> BoxFuture<'_, Result<RollbackReport, Failure>> {
@@ -69,7 +69,7 @@ impl GitOpsBackend for Backend {
     }
 
     fn promote(&self, revision: String, who: Peer) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.sync_after(self.importer.promote(revision, who)).boxed()
+        self.sync_after(self.main_source.promote(revision, who)).boxed()
     }
 
     fn approve(
@@ -78,7 +78,7 @@ impl GitOpsBackend for Backend {
         reason: String,
         who: Peer,
     ) -> BoxFuture<'_, Result<CommitId, Failure>> {
-        self.sync_after(self.importer.approve(commit, reason, who)).boxed()
+        self.sync_after(self.main_source.approve(commit, reason, who)).boxed()
     }
 
     fn commit(&self, request: WriteRequest) -> BoxFuture<'_, Result<CommitId, CommitFailure>> {
@@ -100,15 +100,15 @@ impl Backend {
         let not_now = |why: String| CommitFailure::Unavailable(why);
         let leader = self.store.roles().borrow().leader.clone();
         let commit = if self.store.is_leader() {
-            let importer = self.importer.clone();
+            let main_source = self.main_source.clone();
             // The task continues if the client disconnects: an unfinished commit would never be
             // admitted.
-            let made = tokio::spawn(async move { importer.commit(request).await });
+            let made = tokio::spawn(async move { main_source.commit(request).await });
             made.await.map_err(|e| not_now(e.to_string()))??
         } else {
             let leader = leader.ok_or_else(|| not_now("no server leads".to_owned()))?;
             let tls = self.agent_tls.borrow().clone();
-            let answer = ask_commit(tls, &leader, &request).await;
+            let answer = forward_commit(tls, &leader, &request).await;
             answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))??
         };
         self.store.barrier().await.map_err(|e| not_now(e.to_string()))?;
@@ -119,33 +119,33 @@ impl Backend {
     async fn draft_commit(&self, request: WriteRequest) -> Result<Draft, CommitFailure> {
         let not_now = |why: String| CommitFailure::Unavailable(why);
         if self.store.is_leader() {
-            return self.importer.draft(request).await;
+            return self.main_source.draft(request).await;
         }
         let leader = self.store.roles().borrow().leader.clone();
         let leader = leader.ok_or_else(|| not_now("no server leads".to_owned()))?;
         let tls = self.agent_tls.borrow().clone();
-        let answer = ask_draft(tls, &leader, &request).await;
+        let answer = forward_draft(tls, &leader, &request).await;
         answer.map_err(|e| not_now(format!("the leader did not answer: {e:#}")))?
     }
 
     /// Previews or performs a rollback, on the leader.
     async fn roll_back(&self, mut request: RollbackRequest) -> Result<RollbackReport, Failure> {
         if let Some(revision) = request.revision.take() {
-            request.revision = Some(self.importer.resolve(revision).await?.to_string());
+            request.revision = Some(self.main_source.resolve(revision).await?.to_string());
         }
         let result = if self.store.is_leader() {
             // The task continues if the client disconnects.
-            let importer = self.importer.clone();
-            let task = tokio::spawn(async move { importer.rollback(request).await });
+            let main_source = self.main_source.clone();
+            let task = tokio::spawn(async move { main_source.rollback(request).await });
             task.await.map_err(|e| Failure::internal(e.to_string()))?
         } else {
             let leader = self.store.roles().borrow().leader.clone();
             let leader = leader.ok_or_else(|| Failure::unavailable("no server leads"))?;
             let tls = self.agent_tls.borrow().clone();
-            let answer = ask_rollback(tls, &leader, &request).await;
+            let answer = forward_rollback(tls, &leader, &request).await;
             answer.map_err(|e| Failure::unavailable(format!("the leader did not answer: {e:#}")))?
         };
-        self.nudge.send(News::All);
+        self.nudge.send(SyncScope::All);
         result.map_err(|failure| match failure {
             CommitFailure::Refused(problems) => {
                 Failure::invalid("the rollback would be rejected", problems)
@@ -162,7 +162,7 @@ impl Backend {
         push: impl Future<Output = Result<CommitId, Failure>>,
     ) -> Result<CommitId, Failure> {
         let commit = push.await?;
-        self.nudge.send(News::All);
+        self.nudge.send(SyncScope::All);
         Ok(commit)
     }
 
@@ -172,18 +172,18 @@ impl Backend {
         })?;
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let reference = self.mirror.followed();
-        match git::hook::judge(secret, header, body, reference.as_deref()) {
-            HookMessage::Look => {
-                self.nudge.send(News::All);
+        match git::hook::verify(secret, header, body, reference.as_deref()) {
+            HookMessage::Desired => {
+                self.nudge.send(SyncScope::All);
                 Ok(true)
             }
             HookMessage::Branch => {
-                self.nudge.send(News::Branches);
+                self.nudge.send(SyncScope::Branches);
                 Ok(true)
             }
-            HookMessage::Elsewhere => {
+            HookMessage::OtherRef => {
                 // Another source may follow that branch.
-                self.nudge.send(News::Sources);
+                self.nudge.send(SyncScope::Sources);
                 Ok(false)
             }
             HookMessage::Unsigned => {

@@ -51,18 +51,22 @@ impl HealthBackend for Backend {
     fn samples(&self) -> Vec<Sample> {
         let metrics = self.store.node().metrics();
         let count = |n: &std::sync::atomic::AtomicU64| n.load(Ordering::Relaxed) as f64;
-        let imports = self.importer.stats();
+        let imports = self.main_source.stats();
         let round = count(&self.drives.round_micros) / 1e6;
         let older_keys = self.store.node().needs_older_keys();
         let mut samples = vec![
             Sample::new("mainstay_driver_oversized_objects", &[], count(&self.drives.oversized)),
             Sample::new("mainstay_driver_round_seconds", &[], round),
             Sample::new("mainstay_driver_rounds_total", &[], count(&self.drives.rounds)),
-            Sample::new("mainstay_export_commits_total", &["done"], count(&self.exports.commits)),
+            Sample::new(
+                "mainstay_export_commits_total",
+                &["done"],
+                count(&self.status_writes.commits),
+            ),
             Sample::new(
                 "mainstay_export_commits_total",
                 &["failed"],
-                count(&self.exports.failures),
+                count(&self.status_writes.failures),
             ),
             Sample::new("mainstay_notify_deliveries_total", &["done"], count(&self.notices.done)),
             Sample::new(
@@ -94,7 +98,7 @@ impl HealthBackend for Backend {
         samples.extend(self.agents.samples());
         samples.extend(self.settings.active().issuers.samples());
         samples.extend(self.settings.samples());
-        for (kind, count) in self.importer.drift_corrections() {
+        for (kind, count) in self.main_source.drift_corrections() {
             let count = count as f64;
             samples.push(Sample::new("mainstay_drift_corrections_total", &[&kind], count));
         }

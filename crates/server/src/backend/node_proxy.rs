@@ -15,7 +15,7 @@ use state::View;
 
 use super::Backend;
 use crate::{
-    http::node_client::{ask_in_time, ask_node},
+    http::node_client::{ask_in_time, send_to_node},
     leader_tasks::{presence, presence::PAGES_PATH},
 };
 
@@ -52,7 +52,7 @@ impl Backend {
         };
         let tls = self.agent_tls.borrow().clone();
         if process == Process::Agent {
-            return ask_node(view, tls, node, request).await;
+            return send_to_node(view, tls, node, request).await;
         }
         let Some(address) = self.server_address(view, &node)? else {
             return presence::page(&self.pages, request).await;

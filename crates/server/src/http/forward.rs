@@ -25,7 +25,7 @@ use state::Entry;
 
 use crate::{
     SERVERS_GROUP, Store,
-    http::leader_client::{COMMIT_PATH, DRAFT_PATH, LOOK_PATH, News, PATH, ROLLBACK_PATH},
+    http::leader_client::{COMMIT_PATH, DRAFT_PATH, PATH, ROLLBACK_PATH, SYNC_PATH, SyncScope},
     leader_tasks::{
         presence,
         presence::{NodePages, PAGES_PATH},
@@ -34,19 +34,19 @@ use crate::{
         silence,
         silence::{SILENCE_PATH, Silence},
     },
-    nudge::Nudge,
+    nudge::SyncTrigger,
 };
 
 /// Most bytes of a request with news about a remote.
-const LOOK_BYTES_MAX: usize = 1 << 10;
+const SYNC_BYTES_MAX: usize = 1 << 10;
 
 /// Most bytes of a write: two versions of an object, with room for the overhead of JSON.
-const WISH_BYTES_MAX: usize = 8 << 20;
+const WRITE_BYTES_MAX: usize = 8 << 20;
 
 /// The paths for entries, writes and news from other servers.
-pub(crate) fn router(store: Store, importer: Arc<SourceSync>, nudge: Nudge) -> Router {
+pub(crate) fn router(store: Store, main_source: Arc<SourceSync>, nudge: SyncTrigger) -> Router {
     let entries = Router::new()
-        .route(PATH, post(take))
+        .route(PATH, post(propose))
         .route(SILENCE_PATH, post(silence))
         .layer(DefaultBodyLimit::max(ENTRY_BYTES_MAX))
         .with_state(store);
@@ -54,13 +54,13 @@ pub(crate) fn router(store: Store, importer: Arc<SourceSync>, nudge: Nudge) -> R
         .route(COMMIT_PATH, post(commit))
         .route(DRAFT_PATH, post(draft))
         .route(ROLLBACK_PATH, post(rollback))
-        .layer(DefaultBodyLimit::max(WISH_BYTES_MAX))
-        .with_state(importer);
-    let looks = Router::new()
-        .route(LOOK_PATH, post(look))
-        .layer(DefaultBodyLimit::max(LOOK_BYTES_MAX))
+        .layer(DefaultBodyLimit::max(WRITE_BYTES_MAX))
+        .with_state(main_source);
+    let syncs = Router::new()
+        .route(SYNC_PATH, post(sync))
+        .layer(DefaultBodyLimit::max(SYNC_BYTES_MAX))
         .with_state(nudge);
-    entries.merge(writes).merge(looks)
+    entries.merge(writes).merge(syncs)
 }
 
 /// The path on which other servers read the pages of this server's machine.
@@ -81,7 +81,7 @@ async fn page(
     presence::page(&pages, request).await
 }
 
-async fn take(
+async fn propose(
     State(store): State<Store>,
     peer: Option<Extension<Peer>>,
     entry: Bytes,
@@ -94,7 +94,7 @@ async fn take(
     Ok(Json(outcomes).into_response())
 }
 
-/// The answer for an entry that failed; [`ask`](crate::http::leader_client::ask) reads it.
+/// The answer for an entry that failed; [`crate::http::leader_client::forward_entry`] reads it.
 fn refusal(error: &ProposeError) -> Failure {
     let (code, reason) = match error {
         ProposeError::NotLeader { .. } => (StatusCode::MISDIRECTED_REQUEST, "NotLeader"),
@@ -130,30 +130,30 @@ pub(crate) fn check(peer: Option<&Extension<Peer>>) -> Result<(), Failure> {
 }
 
 async fn commit(
-    State(importer): State<Arc<SourceSync>>,
+    State(main_source): State<Arc<SourceSync>>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<CommitId, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
     // The task continues if the client disconnects: an unfinished commit would never be admitted.
-    let made = tokio::spawn(async move { importer.commit(request).await });
+    let made = tokio::spawn(async move { main_source.commit(request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
 
 async fn rollback(
-    State(importer): State<Arc<SourceSync>>,
+    State(main_source): State<Arc<SourceSync>>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<RollbackRequest>,
 ) -> Result<Json<Result<RollbackReport, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
-    let made = tokio::spawn(async move { importer.rollback(request).await });
+    let made = tokio::spawn(async move { main_source.rollback(request).await });
     made.await.map(Json).map_err(|e| Failure::internal(e.to_string()))
 }
 
-async fn look(
-    State(nudge): State<Nudge>,
+async fn sync(
+    State(nudge): State<SyncTrigger>,
     peer: Option<Extension<Peer>>,
-    Json(news): Json<News>,
+    Json(news): Json<SyncScope>,
 ) -> Result<Json<()>, Failure> {
     check(peer.as_ref())?;
     // Do not forward the news again: two servers that each consider the other the leader would do
@@ -163,12 +163,12 @@ async fn look(
 }
 
 async fn draft(
-    State(importer): State<Arc<SourceSync>>,
+    State(main_source): State<Arc<SourceSync>>,
     peer: Option<Extension<Peer>>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<Result<Draft, CommitFailure>>, Failure> {
     check(peer.as_ref())?;
-    Ok(Json(importer.draft(request).await))
+    Ok(Json(main_source.draft(request).await))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub(crate) const COMMIT_PATH: &str = "/mainstay/v1/commit";
 pub(crate) const ROLLBACK_PATH: &str = "/mainstay/v1/leader-rollback";
 
 /// The path for news: places where new commits may be.
-pub(crate) const LOOK_PATH: &str = "/mainstay/v1/look";
+pub(crate) const SYNC_PATH: &str = "/mainstay/v1/look";
 
 /// The path for drafts: the changes that a write would make.
 pub(crate) const DRAFT_PATH: &str = "/mainstay/v1/draft";
@@ -42,7 +42,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The places where new commits may be; each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum News {
+pub(crate) enum SyncScope {
     /// The sources that `GitSource` objects define.
     Sources,
     /// The unmerged branches, and the sources that `GitSource` objects define.
@@ -52,18 +52,18 @@ pub(crate) enum News {
 }
 
 /// Asks the leader to fetch from the remotes that may have new commits.
-pub(crate) async fn ask_look(
+pub(crate) async fn request_sync(
     tls: Arc<ClientConfig>,
     leader: &Member,
-    news: News,
+    news: SyncScope,
 ) -> anyhow::Result<()> {
     let limit = Duration::from_secs(ANSWER_SECONDS_MAX);
     let body = serde_json::to_vec(&news)?;
-    exchange(tls, &leader.address, LOOK_PATH, body, limit).await
+    exchange(tls, &leader.address, SYNC_PATH, body, limit).await
 }
 
 /// Asks the leader for the draft of a commit.
-pub(crate) async fn ask_draft(
+pub(crate) async fn forward_draft(
     tls: Arc<ClientConfig>,
     leader: &Member,
     request: &WriteRequest,
@@ -74,7 +74,7 @@ pub(crate) async fn ask_draft(
 }
 
 /// Asks the leader to make a commit.
-pub(crate) async fn ask_commit(
+pub(crate) async fn forward_commit(
     tls: Arc<ClientConfig>,
     leader: &Member,
     request: &WriteRequest,
@@ -85,7 +85,7 @@ pub(crate) async fn ask_commit(
 }
 
 /// Asks the leader to preview or perform a rollback.
-pub(crate) async fn ask_rollback(
+pub(crate) async fn forward_rollback(
     tls: Arc<ClientConfig>,
     leader: &Member,
     request: &RollbackRequest,
@@ -97,7 +97,7 @@ pub(crate) async fn ask_rollback(
 
 /// Asks the leader to propose an entry. After the entry was sent, only an answer proves that the
 /// log does not have the entry.
-pub(crate) async fn ask(
+pub(crate) async fn forward_entry(
     tls: Arc<ClientConfig>,
     leader: &Member,
     entry: Vec<u8>,

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 const NODE_SECONDS_MAX: u64 = 15;
 
 /// Sends a request to a node's agent and returns the agent's answer.
-pub(crate) async fn ask_node(
+pub(crate) async fn send_to_node(
     view: &View,
     tls: Arc<ClientConfig>,
     node: NodeName,

@@ -173,7 +173,7 @@ impl Dispatch {
     }
 
     /// Records an event when two machines use the name or the address of one node.
-    async fn tell_namesakes(&self, hello: &Hello) -> Result<(), Error> {
+    async fn report_name_conflict(&self, hello: &Hello) -> Result<(), Error> {
         let warning = {
             let mut all = self.namesakes.lock().unwrap_or_else(PoisonError::into_inner);
             all.hear(hello, clock::now())
@@ -222,7 +222,7 @@ impl Dispatch {
 
     /// Brings the node of a new session into State.
     async fn greet(&self, hello: Hello, peer: &Identity) -> Result<Session, Error> {
-        self.tell_namesakes(&hello).await?;
+        self.report_name_conflict(&hello).await?;
         let view = self.store.view();
         // The node may have been deleted since the handshake, and the hello would create it again.
         if is_shut_out(&view, &peer.user, peer.issued_at) {

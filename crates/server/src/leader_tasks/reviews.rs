@@ -57,7 +57,7 @@ impl Reviews {
                 passed.push(proposal);
                 continue;
             }
-            driver.put_off(&proposal, clock::now());
+            driver.postpone(&proposal, clock::now());
             if !is_open && self.open.len() < OPEN_MAX {
                 self.open.insert(of);
                 let (caller, view, sender) =

@@ -51,7 +51,7 @@ async fn until_wrong<F: Future<Output = Comparison>>(
                 tracing::error!(event = "state differs", peer = peer.address, %found);
             }
         }
-        if let Some(why) = judge(&compared).filter(|_| !is_mixed()) {
+        if let Some(why) = reason_to_stop(&compared).filter(|_| !is_mixed()) {
             return why;
         }
     }
@@ -60,7 +60,7 @@ async fn until_wrong<F: Future<Output = Comparison>>(
 /// The reason why this server's State must not be served: it differs from more than half of the
 /// compared servers, this one included. When two servers differ from each other, neither is known
 /// to be right, so both stop.
-fn judge(compared: &Comparison) -> Option<String> {
+fn reason_to_stop(compared: &Comparison) -> Option<String> {
     let differ: Vec<&Divergence> =
         compared.iter().filter_map(|(_, found)| found.as_ref()).collect();
     let same = compared.len() - differ.len() + 1;
@@ -95,13 +95,13 @@ mod tests {
 
     #[test]
     fn only_a_server_without_a_majority_behind_it_stops() {
-        assert_eq!(judge(&vec![]), None);
-        assert_eq!(judge(&vec![peer(2, 7), peer(3, 7)]), None);
-        assert_eq!(judge(&vec![peer(2, 7), peer(3, 9)]), None, "the other one is wrong");
-        let why = judge(&vec![peer(2, 9), peer(3, 9)]).unwrap();
+        assert_eq!(reason_to_stop(&vec![]), None);
+        assert_eq!(reason_to_stop(&vec![peer(2, 7), peer(3, 7)]), None);
+        assert_eq!(reason_to_stop(&vec![peer(2, 7), peer(3, 9)]), None, "the other one is wrong");
+        let why = reason_to_stop(&vec![peer(2, 9), peer(3, 9)]).unwrap();
         assert!(why.contains("10.0.0.2:6443 after entry 16"), "{why}");
         assert!(why.contains("2 of 3 servers"), "{why}");
-        assert!(judge(&vec![peer(2, 9)]).is_some(), "of two that differ none goes on");
+        assert!(reason_to_stop(&vec![peer(2, 9)]).is_some(), "of two that differ none goes on");
     }
 
     #[tokio::test]

@@ -238,7 +238,7 @@ pub(crate) async fn relocate(
 
 /// Tells the leader this server's address, until the log has no other one for it. No leader reaches
 /// this server before, so it asks each member.
-pub(crate) async fn tell_address(store: Store, address: SocketAddr) {
+pub(crate) async fn announce_address(store: Store, address: SocketAddr) {
     let request = MemberRequest { id: store.id(), address, replaces: None };
     let body = serde_json::to_vec(&request).expect("an id and an address are JSON");
     let (own, mut refusals) = (address.to_string(), BTreeSet::new());

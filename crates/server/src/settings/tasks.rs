@@ -72,7 +72,7 @@ pub(crate) fn spawn(
         let (store, mirror) = (server.store.shared(), server.mirror.clone());
         let policy = publish_policy(source, mirror.remote());
         let commits_max = source.status_commits_max.and_then(NonZero::new);
-        let stats = server.exports.clone();
+        let stats = server.status_writes.clone();
         Ok(StatusWriter::new(store, mirror, stats, hearers, policy, commits_max).run(stop))
     }));
 }

@@ -496,7 +496,7 @@ fn a_file_behind_an_address_is_kept() {
     // A source in a local folder may not name a plain http URL; a person may.
     let found = world.known().manifests().problems(&render::Options::default());
     assert!(found[0].message.contains("write https://"), "{found:?}");
-    let kept = git::Bases::passing().unwrap();
+    let kept = git::Bases::temporary().unwrap();
     let read = |world: &World, bases: RemoteBases| {
         let with = (&Keyring::default(), bases);
         let tip = world.known().commit();
@@ -521,9 +521,9 @@ fn a_file_behind_an_address_is_kept() {
 
     let name = (format!("{url}/latest/a.yaml"), "file");
     let first = CommitId::parse(known.bases().values().next().unwrap()).unwrap();
-    let same = kept.keep_file((&name.0, name.1), map("web", "one").as_bytes(), Some(&first));
+    let same = kept.store_file((&name.0, name.1), map("web", "one").as_bytes(), Some(&first));
     assert_eq!(same.unwrap().1, first);
-    let other = kept.keep_file((&name.0, name.1), map("web", "two").as_bytes(), Some(&first));
+    let other = kept.store_file((&name.0, name.1), map("web", "two").as_bytes(), Some(&first));
     let why = other.map(|_| ()).unwrap_err().to_string();
     assert!(why.contains("says something else than when it was first taken"), "{why}");
 }

@@ -60,8 +60,8 @@ impl SourceSync {
         loop {
             let view = views.borrow_and_update().clone();
             match writer.next(&view)? {
-                WriteWork::Look => match self.sync_if_exists(remote_timeout(kind)).await {
-                    Ok(tip) => writer.looked(tip),
+                WriteWork::Fetch => match self.sync_if_exists(remote_timeout(kind)).await {
+                    Ok(tip) => writer.fetched(tip),
                     Err(failure) => writer.failed(failure)?,
                 },
                 WriteWork::Push(parent) => {

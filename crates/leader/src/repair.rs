@@ -20,7 +20,7 @@ const ROLLBACK_EVERY: Duration = Duration::from_secs(30);
 
 /// The next work for the running commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeepWork {
+pub enum RepairWork {
     /// To roll back this commit, whose rollout failed.
     RollBack(CommitName),
     /// To restore these objects, which the running commit has and the cluster has lost.
@@ -30,7 +30,7 @@ pub enum KeepWork {
 /// Decides when the failed commits of a source and its units are rolled back, and when their lost
 /// objects are restored. Neither waits for the remote.
 #[derive(Clone, Debug)]
-pub struct Keeper {
+pub struct Repairer {
     source: String,
     /// The commits whose rollback ended with an error.
     stuck: BTreeMap<CommitName, Pause>,
@@ -38,7 +38,7 @@ pub struct Keeper {
     restored: BTreeMap<Key, Pause>,
 }
 
-impl Keeper {
+impl Repairer {
     /// For the source with this name, and for its units.
     pub fn new(source: &str) -> Self {
         Self { source: source.to_owned(), stuck: BTreeMap::new(), restored: BTreeMap::new() }
@@ -52,10 +52,10 @@ impl Keeper {
 
     /// The next work, if some is due, with the name of the source or unit. The View must show how
     /// the work before ended.
-    pub fn next(&mut self, view: &View, now: Timestamp) -> Option<(String, KeepWork)> {
+    pub fn next(&mut self, view: &View, now: Timestamp) -> Option<(String, RepairWork)> {
         let due = |name: &str| Some((self.due(view, name, now)?, name.to_owned()));
         let (work, name) = self.names(view).find_map(due)?;
-        if let KeepWork::Restore(keys) = &work {
+        if let RepairWork::Restore(keys) = &work {
             self.restored.retain(|_, pause| !pause.is_over(now));
             let pause = Pause::new(now, RESTORE_EVERY);
             self.restored.extend(keys.iter().map(|key| (key.clone(), pause)));
@@ -63,15 +63,15 @@ impl Keeper {
         Some((name, work))
     }
 
-    fn due(&self, view: &View, name: &str, now: Timestamp) -> Option<KeepWork> {
+    fn due(&self, view: &View, name: &str, now: Timestamp) -> Option<RepairWork> {
         let is_due =
             |bad: &&CommitName| self.stuck.get(*bad).is_none_or(|pause| pause.is_over(now));
         if let Some(bad) = rollback::due(view, name).filter(is_due) {
-            return Some(KeepWork::RollBack(bad.clone()));
+            return Some(RepairWork::RollBack(bad.clone()));
         }
         let mut lost = drift::gone(view, name);
         lost.retain(|key| self.restored.get(key).is_none_or(|pause| pause.is_over(now)));
-        (!lost.is_empty() && view.head_of(name).is_some()).then_some(KeepWork::Restore(lost))
+        (!lost.is_empty() && view.head_of(name).is_some()).then_some(RepairWork::Restore(lost))
     }
 
     /// When to ask for the next work if State does not change before; `None` when nothing waits for

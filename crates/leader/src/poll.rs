@@ -1,4 +1,4 @@
-//! One source: when the leader looks at its remote.
+//! One source: when the leader fetches from its remote.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ const POLL_SECONDS_MAX: u64 = 300;
 /// the same time.
 const POLL_JITTER_SHARE: f64 = 0.2;
 
-/// Least time between two looks for a reason in State. It doubles as long as there is a reason: one
-/// that a look does not settle must not keep the leader busy.
+/// Least time between two syncs for a reason in State. It doubles as long as there is a reason: one
+/// that a sync does not settle must not keep the leader busy.
 const REASON_EVERY: Duration = Duration::from_millis(100);
 
 /// The wait before the next fetch.
@@ -35,49 +35,49 @@ pub fn poll_after(every: Duration, failures: u32, jitter: f64) -> Duration {
 
 /// The next work for a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FollowWork {
+pub enum PollWork {
     /// To fetch from the remote, and to admit its newest commit if [`tip`] says so.
-    Look,
-    /// To judge the newest commit again, which needs no fetch.
-    Again,
+    Fetch,
+    /// To sync the newest commit again, which needs no fetch.
+    Resync,
 }
 
-/// Decides when a source is looked at: at once after a hint, else regularly, and when a commit need
+/// Decides when a source is synced: at once after a hint, else regularly, and when a commit need
 /// not wait any longer for a freeze or for other sources.
 #[derive(Clone, Debug)]
-pub struct Follower {
+pub struct SourcePoller {
     source: String,
-    /// The time until the next look without a reason; `None` when it is due.
+    /// The time until the next sync without a reason; `None` when it is due.
     pause: Option<Pause>,
-    /// The looks that failed in a row.
+    /// The syncs that failed in a row.
     failures: u32,
-    /// The time until the next look for a reason in State.
+    /// The time until the next sync for a reason in State.
     brief: Option<Pause>,
-    /// The looks in a row after which there was still a reason.
+    /// The syncs in a row after which there was still a reason.
     repeats: u32,
 }
 
-impl Follower {
-    /// For the source with this name. The first look is due at once.
+impl SourcePoller {
+    /// For the source with this name. The first sync is due at once.
     pub fn new(source: &str) -> Self {
         let source = source.to_owned();
         Self { source, pause: None, failures: 0, brief: None, repeats: 0 }
     }
 
     /// The next work, if some is due. The View must show how the work before ended.
-    pub fn next(&mut self, view: &View, now: Timestamp) -> Option<FollowWork> {
+    pub fn next(&mut self, view: &View, now: Timestamp) -> Option<PollWork> {
         if is_over(self.pause, now) {
-            return Some(FollowWork::Look);
+            return Some(PollWork::Fetch);
         }
         let has_reason = self.has_reason(view, now);
         if !has_reason {
             self.repeats = 0;
         }
-        (has_reason && is_over(self.brief, now)).then_some(FollowWork::Again)
+        (has_reason && is_over(self.brief, now)).then_some(PollWork::Resync)
     }
 
     /// Whether a commit waited, and need not wait any more, or a unit has another spec than when it
-    /// was judged.
+    /// was synced.
     fn has_reason(&self, view: &View, now: Timestamp) -> bool {
         let is_due = |name: &str| {
             let status = view.get::<GitSource>("", name).map(|source| &source.status);
@@ -104,19 +104,19 @@ impl Follower {
         thaws.filter(|at| *at > now).chain(reason).fold(end(self.pause), Timestamp::min)
     }
 
-    /// Makes a look due: the remote may have something new.
+    /// Makes a sync due: the remote may have something new.
     pub fn hint(&mut self) {
         self.pause = None;
     }
 
-    /// Notes how a look ended. The next one is due after `pause`.
-    pub fn looked(&mut self, is_done: bool, now: Timestamp, pause: impl Fn(u32) -> Duration) {
-        self.judged(is_done, now);
+    /// Notes how a sync ended. The next one is due after `pause`.
+    pub fn fetched(&mut self, is_done: bool, now: Timestamp, pause: impl Fn(u32) -> Duration) {
+        self.synced(is_done, now);
         self.pause = Some(Pause::new(now, pause(self.failures)));
     }
 
-    /// Notes how it ended to judge the newest commit again.
-    pub fn judged(&mut self, is_done: bool, now: Timestamp) {
+    /// Notes the result of a sync without a fetch.
+    pub fn synced(&mut self, is_done: bool, now: Timestamp) {
         self.failures = if is_done { 0 } else { self.failures + 1 };
         self.brief = Some(Pause::new(now, poll_after(REASON_EVERY, self.repeats, 0.0)));
         self.repeats += 1;
@@ -130,11 +130,11 @@ fn is_over(pause: Option<Pause>, now: Timestamp) -> bool {
 /// What becomes of the newest commit of a source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tip {
-    /// The cluster has judged it already.
+    /// The cluster has synced it already.
     Known,
     /// It waits for other sources, for this reason.
     Waits(String),
-    /// It is to be judged now.
+    /// It is to be synced now.
     New,
 }
 
@@ -145,7 +145,7 @@ pub fn tip(
     tip: &CommitId,
     now: Timestamp,
 ) -> Tip {
-    // Each unit judges the tip by itself.
+    // Each unit syncs the tip by itself.
     let is_known = !spec.is_by_unit() && !is_news(view, name, tip, now);
     if is_known || !source_policy::is_current(view, name, spec) {
         return Tip::Known;

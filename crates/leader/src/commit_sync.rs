@@ -12,15 +12,15 @@ const RESTARTS_MAX: u32 = 3;
 
 /// The next work for a rendered commit.
 #[derive(Clone, Debug)]
-pub enum AdmissionWork {
-    /// To ask webhooks about the [`candidate`](Admission::candidate), which they may change, and to
-    /// note their objections with [`Admission::refuse`].
+pub enum CommitSyncWork {
+    /// To call webhooks for the [`candidate`](CommitSync::candidate), which they may change, and to
+    /// note their objections with [`CommitSync::refuse`].
     Review,
-    /// To propose this entry, and to note its outcomes with [`Admission::ended`].
+    /// To propose this entry, and to note its outcomes with [`CommitSync::ended`].
     Propose(Vec<Command>),
 }
 
-/// The end of an admission.
+/// The end of a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The commit is the head of its source.
@@ -34,7 +34,7 @@ pub enum Verdict {
 /// Makes a rendered commit the head of its source, or records the freeze that holds it or the
 /// reasons why it is refused.
 #[derive(Clone, Debug)]
-pub struct Admission {
+pub struct CommitSync {
     /// The View with which the candidate was compared.
     view: View,
     candidate: Candidate,
@@ -50,12 +50,12 @@ pub struct Admission {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Begin,
-    Judge,
-    Adopt,
+    Validate,
+    Apply,
     End(Verdict),
 }
 
-impl Admission {
+impl CommitSync {
     /// For a candidate that was compared with `view`. If it is admitted, the commands of `first`
     /// come before its own.
     pub fn new(view: &View, candidate: Candidate, first: Vec<Command>) -> Self {
@@ -64,20 +64,20 @@ impl Admission {
     }
 
     /// The next work, if some is left.
-    pub fn next(&mut self, now: Timestamp) -> Result<Option<AdmissionWork>, ObjectError> {
+    pub fn next(&mut self, now: Timestamp) -> Result<Option<CommitSyncWork>, ObjectError> {
         let (view, candidate) = (&self.view, &mut self.candidate);
         if self.step == Step::Begin {
             if let Some(record) = freeze::record_hold(view, candidate)? {
                 self.step = Step::End(Verdict::Held);
                 self.entries.extend((!record.is_empty()).then_some(record));
             } else {
-                self.step = Step::Judge;
+                self.step = Step::Validate;
                 if candidate.problems.is_empty() {
-                    return Ok(Some(AdmissionWork::Review));
+                    return Ok(Some(CommitSyncWork::Review));
                 }
             }
         }
-        if self.step == Step::Judge {
+        if self.step == Step::Validate {
             if candidate.problems.is_empty() {
                 let commands = intake::admit(view, candidate, now)?;
                 let parts = commands.iter().filter(|command| matches!(command, Command::Adopt(_)));
@@ -86,7 +86,7 @@ impl Admission {
                 candidate.wanted = Vec::new();
                 let all = self.first.drain(..).chain(commands);
                 self.entries = all.map(|command| vec![command]).collect();
-                self.step = Step::Adopt;
+                self.step = Step::Apply;
             } else {
                 let problems = candidate.problems.clone();
                 let record = intake::refuse(view, candidate, problems, now)?;
@@ -95,10 +95,10 @@ impl Admission {
             }
         }
         let entry = self.entries.pop_front();
-        if entry.is_none() && self.step == Step::Adopt {
+        if entry.is_none() && self.step == Step::Apply {
             self.step = Step::End(Verdict::Admitted);
         }
-        Ok(entry.map(AdmissionWork::Propose))
+        Ok(entry.map(CommitSyncWork::Propose))
     }
 
     /// Notes the outcomes of the last entry. When State refuses a part of the commit for its
@@ -118,7 +118,7 @@ impl Admission {
             other => other?,
         };
         if !problems.is_empty() {
-            self.step = Step::Judge;
+            self.step = Step::Validate;
             self.refuse(explain(problems));
         }
         Ok(())
@@ -134,7 +134,7 @@ impl Admission {
         &mut self.candidate
     }
 
-    /// The end of the admission; `None` while work is left.
+    /// The end of the sync; `None` while work is left.
     pub fn verdict(&self) -> Option<Verdict> {
         match self.step {
             Step::End(verdict) => Some(verdict),
