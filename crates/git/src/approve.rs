@@ -31,7 +31,7 @@ impl Mirror {
                 return Err(Error::Argument { what: format!("commit {newest}"), reason });
             };
             let tree = repo.find_commit(tip)?.tree_id();
-            commit(repo, Some(tip), tree, message, (&author, &committer), self.key.as_ref())
+            commit(repo, Some(tip), tree, message, &author, &committer, self.key.as_ref())
                 .map(BuildStep::Commit)
         })
     }

@@ -144,7 +144,8 @@ impl Bases {
     /// download.
     pub fn store_file(
         &self,
-        (url, name): (&str, &str),
+        url: &str,
+        name: &str,
         bytes: &[u8],
         pinned: Option<&CommitId>,
     ) -> Result<(Reader, CommitId)> {

@@ -27,7 +27,8 @@ impl Mirror {
         &self,
         files: &BTreeMap<String, Option<Vec<u8>>>,
         message: &Message,
-        (author, committer): (&Person, &Person),
+        author: &Person,
+        committer: &Person,
         within: Duration,
     ) -> Result<(CommitId, bool)> {
         files.keys().try_for_each(|path| check_path(path))?;
@@ -43,7 +44,7 @@ impl Mirror {
                 return Err(Error::Missing { url, reference, there });
             }
             let tree = changed(repo, None, files)?;
-            commit(repo, None, tree, message, (&author, &committer), self.key.as_ref())
+            commit(repo, None, tree, message, &author, &committer, self.key.as_ref())
                 .map(BuildStep::Commit)
         })?;
         Ok((pushed.commit, pushed.attempts > 0))

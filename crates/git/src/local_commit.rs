@@ -45,7 +45,7 @@ impl Mirror {
         let nobody = Person { name: "scratch".into(), email: "scratch".into(), at: Timestamp(0) };
         let nobody = nobody.signature()?;
         let message = Message { subject: "Scratch".into(), ..Message::default() };
-        commit(&repo, Some(parent), tree, &message, (&nobody, &nobody), None).map(commit_id)
+        commit(&repo, Some(parent), tree, &message, &nobody, &nobody, None).map(commit_id)
     }
 
     /// Stores a commit on `parent` with the files of the commit `files`, signed if the mirror has a
@@ -63,7 +63,7 @@ impl Mirror {
         let (parent, tree) =
             (find_commit(&repo, parent)?.id(), find_commit(&repo, files)?.tree_id());
         let (author, committer) = (author.signature()?, committer.signature()?);
-        commit(&repo, Some(parent), tree, message, (&author, &committer), self.key.as_ref())
+        commit(&repo, Some(parent), tree, message, &author, &committer, self.key.as_ref())
             .map(commit_id)
     }
 

@@ -42,7 +42,7 @@ impl Mirror {
                 _ => {
                     let tree = updated(&mut batch, tip, &changes)?;
                     batch.write()?;
-                    commit(repo, tip, tree, &message, (&signature, &signature), key)
+                    commit(repo, tip, tree, &message, &signature, &signature, key)
                         .map(BuildStep::Commit)
                 }
             }

@@ -31,12 +31,13 @@ impl Mirror {
     /// commit that still runs may be gone from its branch. Fetches and writes wait during the
     /// packing, so it should run only from time to time.
     pub fn tidy(&self, keep: &[CommitId]) -> Result<bool> {
-        self.tidy_above((LOOSE_OBJECTS_MAX, PACKS_MAX), keep)
+        self.tidy_above(LOOSE_OBJECTS_MAX, PACKS_MAX, keep)
     }
 
     pub(super) fn tidy_above(
         &self,
-        (loose_max, packs_max): (usize, usize),
+        loose_max: usize,
+        packs_max: usize,
         keep: &[CommitId],
     ) -> Result<bool> {
         let _lock = self.swap.write().unwrap_or_else(PoisonError::into_inner);

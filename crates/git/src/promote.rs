@@ -65,7 +65,7 @@ impl Mirror {
                 return Err(Error::Conflict { commit: from.clone(), paths });
             }
             let (tree, both) = (index.write_tree_to(repo)?, [tip, theirs.id()]);
-            merge(repo, &both, tree, message, (&author, &committer), self.key.as_ref())
+            merge(repo, &both, tree, message, &author, &committer, self.key.as_ref())
                 .map(BuildStep::Commit)
         })
     }

@@ -81,7 +81,7 @@ impl Mirror {
                 BuildStep::Commit(id) => id,
             };
             let exchange = Exchange::new(&self.remote, deadline)?;
-            let outcome = push_once(&repo, &exchange, reference, (tip, new), Force::No)?;
+            let outcome = push_once(&repo, &exchange, reference, tip, new, Force::No)?;
             let now = self.fetch_reference(&repo, reference, deadline)?;
             match outcome {
                 Outcome::Done if now.is_some_and(|now| holds(&repo, now, new)) => {
@@ -131,7 +131,7 @@ impl Mirror {
         // An error of `build` is reported if it occurs again on the fetched tip.
         let Ok(BuildStep::Commit(new)) = build(&repo, Some(tip)) else { return Ok(None) };
         let exchange = Exchange::new(&self.remote, deadline)?;
-        match push_once(&repo, &exchange, reference, (Some(tip), new), Force::No)? {
+        match push_once(&repo, &exchange, reference, Some(tip), new, Force::No)? {
             Outcome::Done => set_ref(&repo, &known, new).map(|()| Some(new)),
             Outcome::Moved | Outcome::Refused(_) => Ok(None),
         }
@@ -162,7 +162,7 @@ impl Mirror {
             return Ok(false);
         }
         let exchange = Exchange::new(&self.remote, Deadline::after(within))?;
-        let outcome = push_once(&repo, &exchange, reference, (Some(base), newest), Force::No);
+        let outcome = push_once(&repo, &exchange, reference, Some(base), newest, Force::No);
         *is_sent = exchange.talk().is_sent;
         match outcome? {
             Outcome::Done => set_ref(&repo, &tracking(reference), newest).map(|()| true),
@@ -179,14 +179,15 @@ impl Mirror {
         &self,
         repo: &Repository,
         reference: &str,
-        (tip, new): (Option<Oid>, Oid),
+        tip: Option<Oid>,
+        new: Oid,
         deadline: Deadline,
     ) -> Result<bool> {
         if tip == Some(new) {
             return Ok(true);
         }
         let exchange = Exchange::new(&self.remote, deadline)?;
-        let outcome = push_once(repo, &exchange, reference, (tip, new), Force::Yes)?;
+        let outcome = push_once(repo, &exchange, reference, tip, new, Force::Yes)?;
         let now = self.fetch_reference(repo, reference, deadline)?;
         match outcome {
             Outcome::Refused(reason) if now == tip => {
@@ -206,12 +207,13 @@ fn push_once(
     repo: &Repository,
     exchange: &Exchange<'_>,
     reference: &str,
-    step: (Option<Oid>, Oid),
+    tip: Option<Oid>,
+    new: Oid,
     force: Force,
 ) -> Result<Outcome> {
     match exchange.local() {
-        Some(path) => push_local(repo, path, reference, step, force, &exchange.shown()),
-        None => push_remote(repo, exchange, reference, step, force),
+        Some(path) => push_local(repo, path, reference, tip, new, force, &exchange.shown()),
+        None => push_remote(repo, exchange, reference, tip, new, force),
     }
 }
 
@@ -219,7 +221,8 @@ fn push_remote(
     repo: &Repository,
     exchange: &Exchange<'_>,
     reference: &str,
-    (tip, new): (Option<Oid>, Oid),
+    tip: Option<Oid>,
+    new: Oid,
     force: Force,
 ) -> Result<Outcome> {
     // libgit2 pushes refs, not ids.
@@ -252,7 +255,8 @@ fn push_local(
     repo: &Repository,
     path: &Path,
     reference: &str,
-    (tip, new): (Option<Oid>, Oid),
+    tip: Option<Oid>,
+    new: Oid,
     force: Force,
     url: &str,
 ) -> Result<Outcome> {

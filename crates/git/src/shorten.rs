@@ -21,7 +21,8 @@ impl Mirror {
     /// remote that refuses forced pushes keeps the whole history.
     pub fn shorten(
         &self,
-        (branch, earlier): (&str, &str),
+        branch: &str,
+        earlier: &str,
         commits_max: usize,
         by: &Person,
         within: Duration,
@@ -44,10 +45,10 @@ impl Mirror {
         }
         .skipping_ci();
         let (signature, key) = (by.signature()?, self.key.as_ref());
-        let root = commit(&repo, None, last.tree_id(), &message, (&signature, &signature), key)?;
+        let root = commit(&repo, None, last.tree_id(), &message, &signature, &signature, key)?;
         let before = self.fetch_reference(&repo, &earlier, deadline)?;
-        Ok(self.replace(&repo, &earlier, (before, tip), deadline)?
-            && self.replace(&repo, &branch, (Some(tip), root), deadline)?)
+        Ok(self.replace(&repo, &earlier, before, tip, deadline)?
+            && self.replace(&repo, &branch, Some(tip), root, deadline)?)
     }
 }
 

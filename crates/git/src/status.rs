@@ -69,7 +69,7 @@ impl Mirror {
                 return Ok(BuildStep::Already(same));
             }
             batch.write()?;
-            commit(repo, tip, tree, &status.message, (&signature, &signature), key)
+            commit(repo, tip, tree, &status.message, &signature, &signature, key)
                 .map(BuildStep::Commit)
         })
     }
@@ -295,11 +295,12 @@ pub(super) fn commit(
     tip: Option<Oid>,
     tree: Oid,
     message: &Message,
-    (author, committer): (&git2::Signature<'_>, &git2::Signature<'_>),
+    author: &git2::Signature<'_>,
+    committer: &git2::Signature<'_>,
     key: Option<&SigningKey>,
 ) -> Result<Oid> {
     let parents: Vec<Oid> = tip.into_iter().collect();
-    merge(repo, &parents, tree, message, (author, committer), key)
+    merge(repo, &parents, tree, message, author, committer, key)
 }
 
 /// Writes a commit object with any number of parents; no ref is moved.
@@ -308,7 +309,8 @@ pub(super) fn merge(
     parents: &[Oid],
     tree: Oid,
     message: &Message,
-    (author, committer): (&git2::Signature<'_>, &git2::Signature<'_>),
+    author: &git2::Signature<'_>,
+    committer: &git2::Signature<'_>,
     key: Option<&SigningKey>,
 ) -> Result<Oid> {
     let tree = repo.find_tree(tree)?;

@@ -17,7 +17,7 @@ use crate::{
     render::{cache::RenderedCommit, sealed::unopened},
     source::{SourceSync, bases_of},
     status::recall::recalled,
-    validate::candidate::{ReadPurpose, candidate},
+    validate::candidate::{CandidateInput, ReadPurpose, candidate},
     verify::{Verification, verify_commit},
     write_back::{repository::load_unpushed, unpushed::RebaseOutcome},
 };
@@ -52,7 +52,7 @@ impl SourceSync {
         self.confirm_pushed(&fetched.tip).await?;
         let view = self.store.view();
         let (source, relation) = (&self.name, fetched.relation);
-        match leader::tip(&view, (source, &self.spec), &fetched.tip, clock::now()) {
+        match leader::tip(&view, source, &self.spec, &fetched.tip, clock::now()) {
             Tip::Known => {}
             Tip::Waits(why) => tracing::info!(event = "commit waits", source, why),
             Tip::New => {
@@ -116,26 +116,20 @@ impl SourceSync {
                 (_, None) => {
                     let base = unpushed::base(&view, &name);
                     let tip = if let ReadPurpose::Rebased(tip) = &purpose { tip } else { &commit };
-                    verify_commit(&reader, &keys, (base.as_ref(), &spec), tip, seen_at)?
+                    verify_commit(&reader, &keys, base.as_ref(), &spec, tip, seen_at)?
                 }
             };
             let (open, bases) = (|| mirror.reader(), bases_of(&mirror, &view, &name));
-            let with = (&*keyring, bases);
             let is_cached = !matches!(purpose, ReadPurpose::Plan | ReadPurpose::Unsigned);
-            let rendered = RenderedCommit::read_from(&open, &commit, &spec.path, before, with)?;
+            let rendered =
+                RenderedCommit::read_from(&open, &commit, &spec.path, before, &keyring, bases)?;
             if let Some(problem) =
                 rendered.waits().filter(|_| is_cached && purpose != ReadPurpose::Again)
             {
                 return Err(Error::Base(problem.clone()));
             }
-            let mut candidate = candidate(
-                &reader,
-                &rendered,
-                &view,
-                (&name, &spec),
-                (verification, seen_at),
-                &purpose,
-            )?;
+            let input = CandidateInput { rendered: &rendered, verification, seen_at };
+            let mut candidate = candidate(&reader, &view, &name, &spec, input, &purpose)?;
             candidate.problems.extend(unopened(&candidate.wanted, &keyring));
             if is_cached {
                 *cache.lock().unwrap_or_else(PoisonError::into_inner) = Some(rendered);

@@ -183,7 +183,7 @@ impl UnitSync {
 
     async fn try_sync_tip(&self, tip: &CommitId) -> Result<(), Error> {
         let (view, name) = (self.view(), self.top.name.as_str());
-        match leader::tip(&view, (name, &self.top.spec), tip, clock::now()) {
+        match leader::tip(&view, name, &self.top.spec, tip, clock::now()) {
             leader::Tip::Known => return Ok(()),
             leader::Tip::Waits(why) => {
                 tracing::info!(event = "commit waits", source = name, why);
@@ -249,12 +249,12 @@ impl UnitSync {
             let verification = match known.2 {
                 true => Verification::default(),
                 false => {
-                    verify_commit(&reader, &keys, (before.as_ref(), &spec), &commit, clock::now())?
+                    verify_commit(&reader, &keys, before.as_ref(), &spec, &commit, clock::now())?
                 }
             };
             let rules = reader.read_path(&commit, render::IGNORE_FILE)?.unwrap_or_default();
             let known = if rules == known.0 { known.1 } else { BTreeMap::new() };
-            scan_tip(&reader, &spec, &commit, (&rules, known))
+            scan_tip(&reader, &spec, &commit, &rules, known)
                 .map(|found| (found, rules, verification))
         };
         let ((tip, folders, at), rules, verification) = tokio::task::spawn_blocking(read).await??;
@@ -282,8 +282,7 @@ impl UnitSync {
         let (mirror, scan) = (self.top.mirror.clone(), scan.clone());
         let compare = move || {
             let mut files = TipFiles { reader: mirror.reader()?, scan: scan.clone(), units };
-            let tip = (&scan.tip, is_new);
-            let due = leader::concerns(&view, &name, tip, &mut files, clock::now());
+            let due = leader::concerns(&view, &name, &scan.tip, is_new, &mut files, clock::now());
             Ok::<_, Error>((due, files.units))
         };
         let (due, units) = tokio::task::spawn_blocking(compare).await??;
@@ -364,7 +363,8 @@ fn scan_tip(
     reader: &Reader,
     spec: &GitSourceSpec,
     commit: &CommitId,
-    (rules, known): (&[u8], Folders),
+    rules: &[u8],
+    known: Folders,
 ) -> Result<ScanResult, Error> {
     let ignore = Ignore::parse(rules);
     let is_wanted = |path: &str| ignore.is_manifest(path);

@@ -29,7 +29,8 @@ pub(crate) struct Verification {
 pub(crate) fn verify_commit(
     reader: &Reader,
     keys: &Keys,
-    (head, spec): (Option<&CommitId>, &GitSourceSpec),
+    head: Option<&CommitId>,
+    spec: &GitSourceSpec,
     commit: &CommitId,
     seen_at: Timestamp,
 ) -> Result<Verification, Error> {

@@ -12,7 +12,7 @@ use state::{Command, Entry, Expect, MAIN_SOURCE, Op, Part, State};
 use crate::{
     error::Error,
     render::{cache::RenderedCommit, remote_bases::RemoteBases},
-    validate::candidate::{ReadPurpose, candidate},
+    validate::candidate::{CandidateInput, ReadPurpose, candidate},
     verify::Verification,
 };
 
@@ -38,14 +38,21 @@ pub fn vet(
     namespaces: &[String],
     now: Timestamp,
 ) -> anyhow::Result<VetResult> {
-    let with = (&Keyring::unasked(), RemoteBases::new(Bases::temporary()?));
-    let known = RenderedCommit::read_from(&|| worktree.reader(), commit, root, None, with)?;
+    let known = RenderedCommit::read_from(
+        &|| worktree.reader(),
+        commit,
+        root,
+        None,
+        &Keyring::unasked(),
+        RemoteBases::new(Bases::temporary()?),
+    )?;
     let mut state = EmptyCluster::new(namespaces, now)?;
     let spec = GitSourceSpec { path: root.to_owned(), ..GitSourceSpec::default() };
-    let (source, verification) = ((MAIN_SOURCE, &spec), (Verification::default(), now));
+    let input =
+        CandidateInput { rendered: &known, verification: Verification::default(), seen_at: now };
     let view = state.state.view().clone();
     let found =
-        candidate(&worktree.reader()?, &known, &view, source, verification, &ReadPurpose::Plan)?;
+        candidate(&worktree.reader()?, &view, MAIN_SOURCE, &spec, input, &ReadPurpose::Plan)?;
     let mut problems = found.problems.clone();
     let clashes = controllers::clashes(&view, &found.wanted, &[]);
     let mut predictions = Vec::new();

@@ -10,7 +10,8 @@ use state::{Entry, Outcome, Refusal, State, View};
 /// `ids` are random: the new cluster's id, and the id of the first entry.
 pub fn resumed(
     view: &View,
-    (cluster, request): (u64, RequestId),
+    cluster: u64,
+    request: RequestId,
     now: Timestamp,
     return_seconds: i64,
 ) -> (State, Vec<Refusal>) {

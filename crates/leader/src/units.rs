@@ -187,7 +187,8 @@ enum Look {
 pub fn concerns(
     view: &View,
     source: &str,
-    (tip, is_new): (&Tip, bool),
+    tip: &Tip,
+    is_new: bool,
     files: &mut dyn UnitFiles,
     now: Timestamp,
 ) -> Vec<DueUnit> {
@@ -197,7 +198,7 @@ pub fn concerns(
         let folder = unit.spec.path.rsplit('/').next().unwrap_or_default();
         if folders.contains(folder) {
             let name = object.key().name.as_str();
-            looks.push((name, unit, need_of(view, (name, unit), (tip, is_new), files, now)));
+            looks.push((name, unit, need_of(view, name, unit, tip, is_new, files, now)));
         }
     }
     // A commit may have been refused for objects that another unit has released since.
@@ -213,8 +214,10 @@ pub fn concerns(
 
 fn need_of(
     view: &View,
-    (name, unit): (&str, &GitSource),
-    (tip, is_new): (&Tip, bool),
+    name: &str,
+    unit: &GitSource,
+    tip: &Tip,
+    is_new: bool,
     files: &mut dyn UnitFiles,
     now: Timestamp,
 ) -> Look {

@@ -23,14 +23,15 @@ pub(super) type Asker = Option<Extension<ConnectInfo<SocketAddr>>>;
 /// Returns the deed for the audit log.
 pub(super) fn record(
     store: &Store,
-    (reason, node): (&str, Option<&NodeName>),
+    reason: &str,
+    node: Option<&NodeName>,
     what: String,
     from: Asker,
 ) -> Extension<Deed> {
     let from = from.map(|Extension(ConnectInfo(from))| from.ip().to_canonical().to_string());
     let from = from.unwrap_or_default();
     tracing::info!(event = "trust", what, from);
-    let event = event(&store.view(), (reason, node), &what);
+    let event = event(&store.view(), reason, node, &what);
     let store = store.clone();
     // The caller need not wait: a server that was removed cannot write the Event any more.
     tokio::spawn(async move {
@@ -42,7 +43,7 @@ pub(super) fn record(
 }
 
 /// The Event of a deed. What is about no node is shown with the namespace of the system.
-fn event(view: &View, (reason, node): (&str, Option<&NodeName>), what: &str) -> NewEvent {
+fn event(view: &View, reason: &str, node: Option<&NodeName>, what: &str) -> NewEvent {
     let regarding = match node {
         Some(node) => Key::of::<Node>("", node.as_str()),
         None => Key::of::<Namespace>("", "kube-system"),
@@ -65,7 +66,7 @@ mod tests {
     fn an_event_is_about_the_node_or_the_system() {
         let about = |node: Option<&str>| {
             let node = node.map(NodeName::new);
-            event(&View::default(), ("Joined", node.as_ref()), "x joined").regarding.to_string()
+            event(&View::default(), "Joined", node.as_ref(), "x joined").regarding.to_string()
         };
         assert_eq!(about(Some("worker-1")), "Node worker-1");
         assert_eq!(about(None), "Namespace kube-system");

@@ -68,8 +68,10 @@ impl Components {
                 .with_fetch_seconds(config.source.fetch_seconds);
         let agents = Dispatch::new(
             store.clone(),
-            (reports.clone(), timing.node_return_seconds),
-            (opener.clone(), keys.clone()),
+            reports.clone(),
+            timing.node_return_seconds,
+            opener.clone(),
+            keys.clone(),
             stop.clone(),
         );
         let nudge = SyncTrigger {

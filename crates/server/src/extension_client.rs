@@ -48,10 +48,16 @@ impl ExtensionClient {
         request.headers_mut().insert(header::HOST, authority.map_err(|e| unreachable(&e))?);
         let connection = {
             let (view, agents) = (self.store.view(), self.store.tls());
-            let to = (server.namespace.as_str(), server.service.as_str(), server.port);
             let ask = |node, request| send_to_node(&view, agents, node, request);
             // The 404 for a missing Service would tell a client that its object is gone.
-            let connection = connect_to_service(&view, to, ask).await;
+            let connection = connect_to_service(
+                &view,
+                server.namespace.as_str(),
+                server.service.as_str(),
+                server.port,
+                ask,
+            )
+            .await;
             connection.map_err(|failure| Failure::unavailable(failure.message))?
         };
         let answer = pki::send_over(tls, &host, TokioIo::new(connection), request).await;

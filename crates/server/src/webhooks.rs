@@ -104,9 +104,10 @@ impl Caller {
     ) -> Result<hyper::upgrade::Upgraded, String> {
         let (view, tls) = (self.store.view(), self.store.tls());
         let port = service.port.unwrap_or(PORT);
-        let to = (service.namespace.as_str(), service.name.as_str(), port);
         let ask = |node, request| send_to_node(&view, tls, node, request);
-        connect_to_service(&view, to, ask).await.map_err(|failure| failure.message)
+        connect_to_service(&view, service.namespace.as_str(), service.name.as_str(), port, ask)
+            .await
+            .map_err(|failure| failure.message)
     }
 }
 

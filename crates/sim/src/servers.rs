@@ -83,9 +83,14 @@ impl World {
         self.lose_cluster();
         let saved = self.backup.as_deref().ok_or("there is no backup")?;
         let view = State::from_snapshot(saved)?.view().clone();
-        let ids = (u64::from(self.clusters), RequestId(self.random_u128()));
-        let (state, refused) =
-            leader::resumed(&view, ids, self.now, self.config.timing.node_return_seconds);
+        let (cluster, request) = (u64::from(self.clusters), RequestId(self.random_u128()));
+        let (state, refused) = leader::resumed(
+            &view,
+            cluster,
+            request,
+            self.now,
+            self.config.timing.node_return_seconds,
+        );
         self.log.begin_from(&state.to_snapshot());
         refused.is_empty().then_some(()).ok_or_else(|| format!("{refused:?}"))
     }

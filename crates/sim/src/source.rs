@@ -176,7 +176,7 @@ impl World {
     ) -> Result<(), LookError> {
         self.confirm_pushed(source, tip)?;
         let view = self.view().ok_or_else(|| not_recorded("another server leads"))?;
-        if leader::tip(&view, (source, spec), tip, self.clocks().now) != Tip::New {
+        if leader::tip(&view, source, spec, tip, self.clocks().now) != Tip::New {
             return Ok(());
         }
         if spec.is_by_unit() {

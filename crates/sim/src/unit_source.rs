@@ -47,7 +47,7 @@ impl World {
                     let mut files =
                         UnitTrees { repository: &self.repository, view: &view, tip: &tip };
                     let clock = self.clocks().now;
-                    let due = leader::concerns(&view, source, (&tip, true), &mut files, clock);
+                    let due = leader::concerns(&view, source, &tip, true, &mut files, clock);
                     let claims = self.claims(&view, &tip.commit, &due);
                     round.set_due(due, claims);
                 }

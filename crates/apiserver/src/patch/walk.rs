@@ -142,7 +142,7 @@ fn differ(
     }
     match shape {
         Shape::Map => differ_in_map(before, after, schema, path, found),
-        shape => differ_in_list(before, after, (&shape, schema), path, found),
+        shape => differ_in_list(before, after, &shape, schema, path, found),
     }
     match (before, after) {
         (None, _) => found.added.insert(path),
@@ -180,7 +180,8 @@ fn differ_in_map(
 fn differ_in_list(
     before: Option<&Value>,
     after: Option<&Value>,
-    (shape, schema): (&Shape<'_>, Schema<'_>),
+    shape: &Shape<'_>,
+    schema: Schema<'_>,
     path: &mut Vec<String>,
     found: &mut Comparison,
 ) {

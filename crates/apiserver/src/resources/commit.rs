@@ -137,7 +137,7 @@ async fn push(
     let request =
         WriteRequest { key: key.clone(), before, after, author: author.clone(), via, adopt: false };
     let made = api.backend.commit(request).await;
-    made.map_err(|why| failure(&ask.info, &key, &author, (from, why)))
+    made.map_err(|why| failure(&ask.info, &key, &author, from, why))
 }
 
 /// Writes the changes to the fields that programs keep in an object; returns the object with these
@@ -206,12 +206,7 @@ fn via(ask: &Ask) -> String {
 }
 
 /// The answer when no commit was made; `from` says how the object is related to Git.
-fn failure(
-    info: &KindInfo,
-    key: &Key,
-    author: &str,
-    (from, why): (&str, CommitFailure),
-) -> Failure {
+fn failure(info: &KindInfo, key: &Key, author: &str, from: &str, why: CommitFailure) -> Failure {
     match why {
         CommitFailure::Conflict { fields, other } => {
             let named = fields.join(", ");

@@ -87,7 +87,8 @@ pub(super) async fn to_stored(
     api: &Api,
     ask: &Ask,
     view: &View,
-    (value, live): (Value, Option<&Object>),
+    value: Value,
+    live: Option<&Object>,
     strictness: Strictness,
 ) -> Result<Result<StoredForm, Vec<FieldError>>, Failure> {
     let to = stored_version(&ask.info, view, live);

@@ -92,10 +92,10 @@ pub(super) async fn list(api: &Api, ask: &Ask) -> Result<Response, Failure> {
     let (from, kind) = (token.as_ref(), ask.info.group_kind());
     let revision = view.revision();
     let page = match conversion::to_select(api, ask, &view, &filter).await? {
-        Some(all) => page((revision, all.iter()), &filter, from, limit, now),
+        Some(all) => page(revision, all.iter(), &filter, from, limit, now),
         None => {
             let all = view.of_kind(&kind, ask.namespace());
-            page((revision, all), &filter, from, limit, now)
+            page(revision, all, &filter, from, limit, now)
         }
     };
     let objects = conversion::all_at(api, &ask.info, &ask.api_version, page.objects).await?;
@@ -153,7 +153,8 @@ pub(super) struct Page {
 
 /// The objects of a page, and the token for the next page, of a collection at a revision.
 pub(super) fn page<'a>(
-    (revision, all): (Revision, impl Iterator<Item = &'a Object>),
+    revision: Revision,
+    all: impl Iterator<Item = &'a Object>,
     filter: &Filter,
     from: Option<&Token>,
     limit: Option<usize>,

@@ -64,14 +64,16 @@ async fn ask(
     accept: &str,
     body: String,
 ) -> Response {
-    send(routers(backend.clone()).tls, (method, target), (media, accept), body).await
+    send(routers(backend.clone()).tls, method, target, media, accept, body).await
 }
 
 /// Sends a request to a server that may have answered others.
 async fn send(
     server: Front,
-    (method, target): (&str, &str),
-    (media, accept): (&str, &str),
+    method: &str,
+    target: &str,
+    media: &str,
+    accept: &str,
     body: String,
 ) -> Response {
     let body = if body == "null" { String::new() } else { body };

@@ -209,7 +209,7 @@ async fn prepare(
         "patch" => patching::not_admitted(ask, &name, paths.rename(errors)),
         _ => not_admitted(&ask.info, &name, paths.rename(errors)),
     };
-    let converted = conversion::to_stored(api, ask, view, (value, live), strictness).await?;
+    let converted = conversion::to_stored(api, ask, view, value, live, strictness).await?;
     let conversion::StoredForm { mut value, api_version, warnings } = converted.map_err(refused)?;
     let (user, info, api_version) = (&ask.user, &*ask.info, api_version.as_str());
     let attempt = Attempt { user, view, info, api_version, subresource, live };
@@ -545,7 +545,7 @@ async fn replace_once(
     };
     let ops = match part {
         Part::Main if next == *live => Vec::new(),
-        Part::Main => vec![put(ask, view, (live, &next), path)?],
+        Part::Main => vec![put(ask, view, live, &next, path)?],
         _ => status(api, ask, view, live, &next)?,
     };
     let warnings = admitted.warnings;
@@ -583,7 +583,8 @@ fn whole(api: &Api, ask: &Ask, live: &Object, next: &Object) -> Result<Object, F
 fn put(
     ask: &Ask,
     view: &View,
-    (live, next): (&Object, &Object),
+    live: &Object,
+    next: &Object,
     path: write_path::WritePath,
 ) -> Result<Op, Failure> {
     let (expect, part) = (Expect::At(live.revision()), Part::Whole);

@@ -191,7 +191,9 @@ fn rewritten(mut answer: Response, links: Links) -> Response {
 /// pod's node. `ask` sends a request to an agent.
 pub async fn connect_to_service<A>(
     view: &View,
-    (namespace, name, port): (&str, &str, i32),
+    namespace: &str,
+    name: &str,
+    port: i32,
     ask: impl FnOnce(NodeName, Request) -> A,
 ) -> Result<Upgraded, Failure>
 where

@@ -50,7 +50,7 @@ fn nothing_is_begun_where_others_have_begun() {
     let files = BTreeMap::from([("a.yaml".to_owned(), Some(b"a".to_vec()))]);
     let begin = |world: &World| {
         let mirror = world.mirror("begin");
-        mirror.begin(&files, &message("begin"), (&person(), &person()), WITHIN)
+        mirror.begin(&files, &message("begin"), &person(), &person(), WITHIN)
     };
     let world = World::of_trunk();
     let missing = begin(&world).unwrap_err();

@@ -77,7 +77,7 @@ fn many_files_are_one_pack_and_the_same_tree() {
     for dir in [world.origin(), own, world.dir.path().join("other")] {
         assert_eq!(git(&dir, &["fsck", "--strict", "--full", "--no-dangling"]), "");
     }
-    assert!(mirror.tidy_above((0, 0), &[]).unwrap());
+    assert!(mirror.tidy_above(0, 0, &[]).unwrap());
     assert_eq!(tree(), by_git(&world, &status));
 }
 
@@ -135,11 +135,11 @@ fn a_mirror_is_packed_above_its_bounds_and_loses_nothing() {
         mirror.write_status(STATUS_BRANCH, &status, &person(), WITHIN).unwrap();
     }
     assert!(!mirror.tidy(&[]).unwrap(), "15 loose objects are nothing");
-    assert!(mirror.tidy_above((10, 50), &[]).unwrap());
+    assert!(mirror.tidy_above(10, 50, &[]).unwrap());
     let objects = world.dir.path().join("mirror/objects");
     assert_eq!(count(&objects), 2, "one pack and its index");
-    assert!(!mirror.tidy_above((10, 50), &[]).unwrap());
-    assert!(mirror.tidy_above((0, 0), &[]).unwrap(), "packing what is packed already keeps it");
+    assert!(!mirror.tidy_above(10, 50, &[]).unwrap());
+    assert!(mirror.tidy_above(0, 0, &[]).unwrap(), "packing what is packed already keeps it");
 
     for reader in [early, mirror.reader().unwrap()] {
         let files = reader.files(&tip, "", &is_yaml, &limits()).unwrap().files;
@@ -162,9 +162,9 @@ fn what_no_branch_has_any_more_is_kept_for_whom_it_runs() {
     mirror.fetch(WITHIN).unwrap();
     let there = || mirror.reader().unwrap().files(&lost, "", &is_yaml, &limits()).is_ok();
     let unknown = model::CommitId::parse(&"0123456789".repeat(4)).unwrap();
-    assert!(mirror.tidy_above((0, 0), &[lost.clone(), unknown]).unwrap());
+    assert!(mirror.tidy_above(0, 0, &[lost.clone(), unknown]).unwrap());
     assert!(there());
-    assert!(mirror.tidy_above((0, 0), &[]).unwrap());
+    assert!(mirror.tidy_above(0, 0, &[]).unwrap());
     assert!(!there(), "nobody asked for it");
 }
 

@@ -116,8 +116,7 @@ fn a_status_branch_grows_commit_by_commit_over_http() {
 fn stays_short(world: &World, url: &str) {
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let (mirror, origin) = (world.mirror_of("mirror", url), world.origin());
-    let branches = (STATUS_BRANCH, EARLIER_STATUS_BRANCH);
-    let shorten = || mirror.shorten(branches, 2, &person(), WITHIN);
+    let shorten = || mirror.shorten(STATUS_BRANCH, EARLIER_STATUS_BRANCH, 2, &person(), WITHIN);
     let subjects = |branch| git(&origin, &["log", "--format=%s", branch]).replace('\n', ", ");
     let add = |mirror: &Mirror, index: &str| write(mirror, &status(index, &[(index, Some("x"))]));
     assert!(!shorten().unwrap());
@@ -148,7 +147,7 @@ fn stays_short(world: &World, url: &str) {
     assert!(matches!(shorten(), Err(Error::Rejected { .. })));
     assert_eq!(subjects(STATUS_BRANCH), "status 8, status 7, Begin again with the same files");
     assert_eq!(subjects(EARLIER_STATUS_BRANCH), earlier);
-    let desired = mirror.shorten((STATUS_BRANCH, "main"), 2, &person(), WITHIN);
+    let desired = mirror.shorten(STATUS_BRANCH, "main", 2, &person(), WITHIN);
     assert!(matches!(desired, Err(Error::Reference { .. })));
 }
 

@@ -25,8 +25,14 @@ impl SourceSync {
             let parent = mirror.reader()?.commit(&commit)?.parents.into_iter().next();
             let open = || mirror.reader();
             let read = |id: &CommitId, before: Option<RenderedCommit>| {
-                let with = (&*keyring, bases_of(&mirror, &view, &name));
-                RenderedCommit::read_from(&open, id, &path, before, with)
+                RenderedCommit::read_from(
+                    &open,
+                    id,
+                    &path,
+                    before,
+                    &keyring,
+                    bases_of(&mirror, &view, &name),
+                )
             };
             let known = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
             let new = read(&commit, known)?;

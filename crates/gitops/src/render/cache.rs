@@ -68,7 +68,7 @@ impl RenderedCommit {
         keyring: &Keyring,
     ) -> Result<Self, Error> {
         let bases = RemoteBases::new(mirror.bases(true));
-        Self::read_from(&|| mirror.reader(), commit, root, before, (keyring, bases))
+        Self::read_from(&|| mirror.reader(), commit, root, before, keyring, bases)
     }
 
     /// Reads a commit: from its difference to `before` where the difference is exact, else whole,
@@ -78,7 +78,8 @@ impl RenderedCommit {
         commit: &CommitId,
         root: &str,
         before: Option<Self>,
-        (keyring, bases): (&Keyring, RemoteBases),
+        keyring: &Keyring,
+        bases: RemoteBases,
     ) -> Result<Self, Error> {
         let reader = open()?;
         let rules = reader.read_path(commit, render::IGNORE_FILE)?.unwrap_or_default();
@@ -271,7 +272,7 @@ impl RenderedCommit {
         let by = made.and_then(|(key, found)| {
             let by = found.made_by?;
             let folder = by.rsplit_once('/').map_or("", |(folder, _)| folder);
-            let at = self.built.selector_labels((reader, &self.commit), folder, key)?;
+            let at = self.built.selector_labels(reader, &self.commit, folder, key)?;
             Some((key, at))
         });
         let Some((key, at)) = by else { return problem };

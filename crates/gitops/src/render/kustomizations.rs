@@ -85,13 +85,14 @@ impl RenderedKustomizations {
     /// The line at which a kustomization adds labels to the selectors of an object.
     pub(crate) fn selector_labels(
         &self,
-        (reader, commit): (&Reader, &CommitId),
+        reader: &Reader,
+        commit: &CommitId,
         folder: &str,
         key: &Key,
     ) -> Option<Problem> {
         let mut open = OpenBases::new(self.bases.as_deref()?, BTreeSet::new());
         let keyring = Keyring::unasked();
-        let mut files = CommitFiles::of((reader, commit), &mut open, &keyring);
+        let mut files = CommitFiles::of(reader, commit, &mut open, &keyring);
         render::selector_labels(folder, &mut files, key)
     }
 
@@ -188,7 +189,7 @@ impl RenderedKustomizations {
         let mut open = OpenBases::new(&bases, others);
         for folder in stale {
             self.take_out(&folder, manifests, touched);
-            self.render(&folder, (read, &mut open), &mut spent, manifests, touched)?;
+            self.render(&folder, read, &mut open, &mut spent, manifests, touched)?;
         }
         Ok(())
     }
@@ -208,14 +209,15 @@ impl RenderedKustomizations {
     fn render(
         &mut self,
         folder: &SmolStr,
-        (read, open): (&RenderInput<'_>, &mut OpenBases<'_>),
+        read: &RenderInput<'_>,
+        open: &mut OpenBases<'_>,
         spent: &mut Cost,
         manifests: &mut Manifests,
         touched: &mut BTreeSet<Key>,
     ) -> Result<(), Error> {
         let RenderInput { reader, commit, keyring } = *read;
         let (result, seen, wanted, budget) = loop {
-            let mut files = CommitFiles::of((reader, commit), open, keyring);
+            let mut files = CommitFiles::of(reader, commit, open, keyring);
             let mut budget = Budget::after(*spent);
             let result = render::render_within(folder, &mut files, &mut budget);
             let CommitFiles { seen, wanted, failed, .. } = files;
@@ -289,7 +291,8 @@ impl Files for CommitFiles<'_, '_> {
 
 impl<'a, 'b> CommitFiles<'a, 'b> {
     fn of(
-        (reader, commit): (&'a Reader, &'a CommitId),
+        reader: &'a Reader,
+        commit: &'a CommitId,
         bases: &'a mut OpenBases<'b>,
         keyring: &'a Keyring,
     ) -> Self {

@@ -105,7 +105,7 @@ impl RemoteBases {
             Some(_) => self.kept.fetch(name_of(base), pinned, within),
             None => {
                 let bytes = remote_file::read(&self.kept, &base.url, within)?;
-                self.kept.store_file((&base.url, FILE), &bytes, pinned)
+                self.kept.store_file(&base.url, FILE, &bytes, pinned)
             }
         };
         kept.map_err(|error| Failure::of(&error))

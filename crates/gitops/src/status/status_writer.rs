@@ -138,8 +138,15 @@ impl StatusWriter {
     /// Lets the status branch begin again if it is too long.
     async fn shorten(&self, commits_max: usize) {
         let (mirror, within) = (self.mirror.clone(), Duration::from_secs(PUSH_SECONDS_MAX));
-        let branches = (STATUS_BRANCH, EARLIER_STATUS_BRANCH);
-        let shorten = move || Ok(mirror.shorten(branches, commits_max, &committer(), within)?);
+        let shorten = move || {
+            Ok(mirror.shorten(
+                STATUS_BRANCH,
+                EARLIER_STATUS_BRANCH,
+                commits_max,
+                &committer(),
+                within,
+            )?)
+        };
         match tokio::task::spawn_blocking(shorten).await.unwrap_or_else(|e| Err(Error::Thread(e))) {
             Ok(false) => {}
             Ok(true) => tracing::info!(event = "status branch begun again"),
@@ -156,7 +163,7 @@ impl StatusWriter {
             PublishWork::Notify(commands) => commands,
             PublishWork::PushStatus(view, scope) => {
                 let term = self.store.roles().borrow().term;
-                if !status(&self.mirror, (&view, scope), term, &self.stats).await? {
+                if !status(&self.mirror, &view, scope, term, &self.stats).await? {
                     return Ok(());
                 }
                 vec![Command::Exported(view.revision())]
@@ -175,7 +182,8 @@ impl StatusWriter {
 /// changes that were not due yet.
 async fn status(
     mirror: &Arc<Mirror>,
-    (view, scope): (&View, StatusScope),
+    view: &View,
+    scope: StatusScope,
     term: u64,
     stats: &StatusWriterStats,
 ) -> Result<bool, Error> {

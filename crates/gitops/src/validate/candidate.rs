@@ -38,15 +38,24 @@ pub(crate) enum ReadPurpose {
     Rebased(CommitId),
 }
 
-/// The candidate for a commit, compared with a View.
+/// A commit after the steps before validation.
+pub(crate) struct CandidateInput<'a> {
+    pub(crate) rendered: &'a RenderedCommit,
+    pub(crate) verification: Verification,
+    /// When this server first saw the commit.
+    pub(crate) seen_at: Timestamp,
+}
+
+/// The candidate for a commit of the source `name`, compared with a View.
 pub(crate) fn candidate(
     reader: &Reader,
-    rendered: &RenderedCommit,
     view: &View,
-    (name, spec): (&str, &GitSourceSpec),
-    (verification, seen_at): (Verification, Timestamp),
+    name: &str,
+    spec: &GitSourceSpec,
+    input: CandidateInput<'_>,
     purpose: &ReadPurpose,
 ) -> Result<Candidate, Error> {
+    let CandidateInput { rendered, verification, seen_at } = input;
     let facts = reader.commit(rendered.commit())?;
     let mut facts = Facts {
         commit: rendered.commit().clone(),

@@ -36,7 +36,7 @@ pub fn first_commit(
         ..Message::default()
     };
     let us = status_writer::committer();
-    let (commit, made) = mirror.begin(files, &message, (&us, &us), within)?;
+    let (commit, made) = mirror.begin(files, &message, &us, &us, within)?;
     let note = BTreeMap::from([(commit.clone(), NOTE.to_owned())]);
     mirror.write_notes(NOTES_REFERENCE, &note, &us, within)?;
     Ok(FirstCommit { commit, made })

@@ -130,10 +130,16 @@ impl SourceRepository {
     }
 
     fn render(&mut self, commit: &CommitId) -> Result<RenderedCommit, Error> {
-        let with = (&*self.keyring, bases_of(&self.mirror, &self.view, &self.source));
         let open = || self.mirror.reader();
         let before = self.rendered.clone();
-        let rendered = RenderedCommit::read_from(&open, commit, &self.spec.path, before, with)?;
+        let rendered = RenderedCommit::read_from(
+            &open,
+            commit,
+            &self.spec.path,
+            before,
+            &self.keyring,
+            bases_of(&self.mirror, &self.view, &self.source),
+        )?;
         Ok(self.rendered.insert(rendered).clone())
     }
 

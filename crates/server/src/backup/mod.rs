@@ -148,7 +148,7 @@ pub(super) async fn answer(
     let bytes = tokio::task::spawn_blocking(move || backup.encode()).await;
     let bytes = bytes.map_err(unavailable)?.map_err(unavailable)?;
     let what = format!("{} took a backup with the keys of the cluster", peer.user);
-    let done = audit::record(&joins.store, ("BackupMade", None), what, from);
+    let done = audit::record(&joins.store, "BackupMade", None, what, from);
     let media = HeaderValue::from_static("application/octet-stream");
     Ok((done, [(header::CONTENT_TYPE, media)], bytes).into_response())
 }

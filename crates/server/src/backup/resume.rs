@@ -85,9 +85,9 @@ pub(crate) fn finish(dir: &Path) -> Result<(), Error> {
 
 /// Writes a log whose first snapshot has the State that goes on from `view`.
 async fn write_new(dir: &Path, config: &ServerConfig, view: &View) -> Result<(), Error> {
-    let ids = (rand::random(), RequestId(rand::random()));
+    let (cluster, request) = (rand::random(), RequestId(rand::random()));
     let return_seconds = timing(&config.timing).node_return_seconds;
-    let (state, refused) = leader::resumed(view, ids, clock::now(), return_seconds);
+    let (state, refused) = leader::resumed(view, cluster, request, clock::now(), return_seconds);
     for refusal in refused {
         tracing::warn!(event = "not prepared", %refusal);
     }

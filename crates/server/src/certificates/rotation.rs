@@ -256,7 +256,10 @@ impl Rotations {
         let until = Validity::of(keys.ca.certificate()).map(|validity| validity.until.to_string());
         let open = keys.record.as_ref().filter(|record| record.rotation.is_open());
         let replacement = match open {
-            Some(record) => Some(printed(&record.rotation, self.look(&keys).await)),
+            Some(record) => {
+                let (machines, people) = self.look(&keys).await;
+                Some(printed(&record.rotation, machines, people))
+            }
             None => None,
         };
         KeysReport {
@@ -323,10 +326,7 @@ fn progress_of(found: ServerAnswers) -> Vec<(String, ServerProgress)> {
     found.into_iter().map(|(address, found)| (address, progress(found))).collect()
 }
 
-fn printed(
-    rotation: &Rotation,
-    (machines, people): (Machines, BTreeSet<String>),
-) -> ReplacementReport {
+fn printed(rotation: &Rotation, machines: Machines, people: BTreeSet<String>) -> ReplacementReport {
     let step = match rotation.step {
         Step::Accept => "accept",
         Step::Renew => "renew",
@@ -381,7 +381,7 @@ async fn change(
         tracing::warn!(event = "keys not taken yet", number);
     }
     let what = format!("{} {what}", peer.user);
-    let deed = audit::record(&rotations.store, ("KeysReplaced", None), what, from);
+    let deed = audit::record(&rotations.store, "KeysReplaced", None, what, from);
     Ok((deed, Json(rotations.report().await)))
 }
 

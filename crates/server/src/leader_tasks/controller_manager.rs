@@ -47,14 +47,24 @@ pub(crate) struct DriverStats {
     pub oversized: AtomicU64,
 }
 
+/// What the controller manager shares with the rest of the server.
+struct Handles<'a> {
+    store: &'a Store,
+    agents: &'a SharedAgents,
+    stats: &'a DriverStats,
+    stop: &'a CancellationToken,
+}
+
 /// Runs the controllers while this server leads, until `stop`. `address` is where other servers
 /// reach this one.
 pub(crate) async fn run(
     store: Store,
     agents: SharedAgents,
-    (config, address): (DriverConfig, SocketAddr),
+    config: DriverConfig,
+    address: SocketAddr,
     stats: Arc<DriverStats>,
-    (mut keys, stop): (watch::Receiver<Arc<Keys>>, CancellationToken),
+    mut keys: watch::Receiver<Arc<Keys>>,
+    stop: CancellationToken,
 ) {
     let (mut roles, mut clock_watch) = (store.roles(), ClockWatch::default());
     while !stop.is_cancelled() {
@@ -62,8 +72,8 @@ pub(crate) async fn run(
         if roles.borrow_and_update().is_leader {
             let root_ca = keys.borrow_and_update().roots.clone();
             let config = Arc::new(DriverConfig { root_ca, ..config.clone() });
-            let own = (&config, address, &mut clock_watch);
-            lead(&store, &agents, own, &stats, (&mut keys, &stop)).await;
+            let handles = Handles { store: &store, agents: &agents, stats: &stats, stop: &stop };
+            lead(handles, &config, address, &mut clock_watch, &mut keys).await;
             stats.oversized.store(0, Ordering::Relaxed);
         }
         tokio::select! {
@@ -78,12 +88,13 @@ pub(crate) async fn run(
 /// Runs the controllers until this server no longer leads, or cannot, or the cluster's keys change:
 /// then the controllers have to plan everything again, with other certificates for pods.
 async fn lead(
-    store: &Store,
-    agents: &SharedAgents,
-    (config, address, clock_watch): (&Arc<DriverConfig>, SocketAddr, &mut ClockWatch),
-    stats: &DriverStats,
-    (keys, stop): (&mut watch::Receiver<Arc<Keys>>, &CancellationToken),
+    handles: Handles<'_>,
+    config: &Arc<DriverConfig>,
+    address: SocketAddr,
+    clock_watch: &mut ClockWatch,
+    keys: &mut watch::Receiver<Arc<Keys>>,
 ) {
+    let Handles { store, agents, stats, stop } = handles;
     if let Err(error) = store.barrier().await {
         tracing::warn!(event = "not leading yet", %error);
         return;

@@ -120,8 +120,10 @@ impl Dispatch {
     /// cluster are awaited for `return_seconds`.
     pub(crate) fn new(
         store: Store,
-        (agents, return_seconds): (SharedAgents, i64),
-        (opener, keys): (Opener, watch::Receiver<Arc<Keys>>),
+        agents: SharedAgents,
+        return_seconds: i64,
+        opener: Opener,
+        keys: watch::Receiver<Arc<Keys>>,
         stop: CancellationToken,
     ) -> Self {
         let current = Arc::new(watch::Sender::new(BTreeMap::new()));

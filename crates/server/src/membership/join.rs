@@ -265,14 +265,14 @@ async fn join(
 ) -> Result<(Extension<Deed>, Json<JoinAnswer>), JoinRefusal> {
     let token = Token::parse(&request.token).map_err(JoinRefusal::forbidden)?;
     let address = from.as_ref().map(|Extension(ConnectInfo(from))| from.ip().to_canonical());
-    match joins.admit(&token, (&joiner, address), &request).await {
+    match joins.admit(&token, &joiner, address, &request).await {
         Ok((who, answer)) => {
-            let about = match &request.role {
+            let (reason, subject) = match &request.role {
                 JoinRole::Node(node) => ("NodeJoined", Some(node)),
                 JoinRole::Server(_) => ("ServerJoined", None),
             };
             let what = format!("{who} joined with token {}", token.id());
-            Ok((audit::record(&joins.store, about, what, from), Json(answer)))
+            Ok((audit::record(&joins.store, reason, subject, what, from), Json(answer)))
         }
         Err(refused) => {
             let (why, from) = (&refused.message, from.map(|Extension(ConnectInfo(from))| from));
@@ -288,7 +288,8 @@ impl Joins {
     async fn admit(
         &self,
         token: &Token,
-        (joiner, from): (&Joiner, Option<IpAddr>),
+        joiner: &Joiner,
+        from: Option<IpAddr>,
         request: &JoinRequest,
     ) -> Result<(String, JoinAnswer), JoinRefusal> {
         self.store.barrier().await.map_err(unavailable)?;
@@ -404,7 +405,7 @@ async fn make_token(
         ca_hash: keys.server_ca.hash().map_err(unavailable)?,
         server: joins.store.own_address(),
     };
-    Ok((audit::record(&joins.store, ("TokenCreated", None), what, from), Json(answer)))
+    Ok((audit::record(&joins.store, "TokenCreated", None, what, from), Json(answer)))
 }
 
 async fn renew(
@@ -428,9 +429,8 @@ async fn renew(
     let ca = if node.is_some() { &keys.ca } else { &keys.server_ca };
     let certificate = ca.sign(&request.csr, &leaf, clock::now()).map_err(|e| malformed(&e))?;
     let what = format!("the certificate of {} was renewed", peer.user);
-    let about = ("CertificateRenewed", node.as_ref());
     let answer = joins.answer(certificate, false);
-    Ok((audit::record(&joins.store, about, what, from), Json(answer)))
+    Ok((audit::record(&joins.store, "CertificateRenewed", node.as_ref(), what, from), Json(answer)))
 }
 
 /// The subject of a node's certificate.

@@ -202,7 +202,7 @@ pub(crate) async fn add(
         replacing.unwrap_or_default()
     );
     let members = joins.store.members().into_iter().map(|m| m.address).collect();
-    Ok((audit::record(&joins.store, ("ServerAdded", None), what, from), Json(members)))
+    Ok((audit::record(&joins.store, "ServerAdded", None, what, from), Json(members)))
 }
 
 /// The member that a new server replaces; waits until that member counts as gone.
@@ -233,7 +233,7 @@ pub(crate) async fn relocate(
     servers.may_move(id, &address).map_err(conflict)?;
     joins.store.node().set_address(id, &address).await?;
     let what = format!("server {id:016x} is at {address} now");
-    Ok((audit::record(&joins.store, ("ServerMoved", None), what, from), Json(())))
+    Ok((audit::record(&joins.store, "ServerMoved", None, what, from), Json(())))
 }
 
 /// Tells the leader this server's address, until the log has no other one for it. No leader reaches
@@ -276,7 +276,7 @@ pub(crate) async fn remove(
     joins.store.node().remove(member.id).await?;
     let what = format!("{} took server {:016x} at {} out", peer.user, member.id, member.address);
     let gone = printed_member(member, None);
-    Ok((audit::record(&joins.store, ("ServerRemoved", None), what, from), Json(gone)))
+    Ok((audit::record(&joins.store, "ServerRemoved", None, what, from), Json(gone)))
 }
 
 #[cfg(test)]

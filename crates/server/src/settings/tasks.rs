@@ -49,7 +49,7 @@ pub(crate) fn spawn(
         };
         let (store, stats, keys) =
             (server.store.clone(), server.drives.clone(), server.keys.clone());
-        Ok(controller_manager::run(store, reports.clone(), (config, address), stats, (keys, stop)))
+        Ok(controller_manager::run(store, reports.clone(), config, address, stats, keys, stop))
     }));
     loops.spawn(restarter.clone().run(&[Section::Autoscaling], |server, active, stop| {
         let prometheus = check::prometheus(&active.config)?;

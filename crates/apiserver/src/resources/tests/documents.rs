@@ -68,8 +68,8 @@ fn everything() -> Front {
 }
 
 async fn get(server: &Front, path: &str) -> (StatusCode, Value) {
-    let kinds = ("application/json", "*/*");
-    let response = send(server.clone(), ("GET", path), kinds, String::new()).await;
+    let (media, accept) = ("application/json", "*/*");
+    let response = send(server.clone(), "GET", path, media, accept, String::new()).await;
     let code = response.status();
     (code, serde_json::from_str(&super::body(response).await).unwrap())
 }
@@ -125,7 +125,7 @@ async fn broken(server: &Front, path: &str, method: &str, operation: &Value) -> 
         let sent = if media == "*/*" { "application/json" } else { media };
         let manager = if media == PATCHES[0] { "&fieldManager=me&force=true" } else { "" };
         let full = format!("{target}{manager}");
-        let response = send(server.clone(), (&method, &full), (sent, "*/*"), body).await;
+        let response = send(server.clone(), &method, &full, sent, "*/*", body).await;
         let code = response.status();
         let promised = forms.contains(&media);
         let answer = if code.is_success() { String::new() } else { super::body(response).await };

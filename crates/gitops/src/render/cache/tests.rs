@@ -10,7 +10,7 @@ use state::{ClusterConfig, Command, Entry, MAIN_SOURCE, Op, Outcome, State};
 
 use super::*;
 use crate::{
-    validate::candidate::{ReadPurpose, candidate},
+    validate::candidate::{CandidateInput, ReadPurpose, candidate},
     verify::Verification,
 };
 
@@ -79,16 +79,10 @@ impl World {
 
     fn candidate(&self, known: &RenderedCommit) -> Candidate {
         let (reader, spec) = (self.mirror.reader().unwrap(), GitSourceSpec::default());
-        let verification = (Verification::default(), NOW);
-        candidate(
-            &reader,
-            known,
-            self.state.view(),
-            (MAIN_SOURCE, &spec),
-            verification,
-            &ReadPurpose::Changed,
-        )
-        .unwrap()
+        let input =
+            CandidateInput { rendered: known, verification: Verification::default(), seen_at: NOW };
+        candidate(&reader, self.state.view(), MAIN_SOURCE, &spec, input, &ReadPurpose::Changed)
+            .unwrap()
     }
 
     /// Commits the files (`None` removes a file), reads the commit as a difference and whole,
@@ -419,8 +413,15 @@ fn a_base_of_another_repository_is_taken_once() {
     let other = Mirror::open(world.dir.path().join("other"), remote).unwrap();
     other.fetch(std::time::Duration::from_secs(60)).unwrap();
     let read = |bases: RemoteBases| {
-        let with = (&Keyring::default(), bases);
-        let read = RenderedCommit::read_from(&|| other.reader(), &tip, "", None, with).unwrap();
+        let read = RenderedCommit::read_from(
+            &|| other.reader(),
+            &tip,
+            "",
+            None,
+            &Keyring::default(),
+            bases,
+        )
+        .unwrap();
         read.manifests().objects().next().unwrap().1.object.value()["data"]["text"].clone()
     };
     let remembered = || RemoteBases::of(other.bases(true), world.view(), MAIN_SOURCE);
@@ -498,9 +499,16 @@ fn a_file_behind_an_address_is_kept() {
     assert!(found[0].message.contains("write https://"), "{found:?}");
     let kept = git::Bases::temporary().unwrap();
     let read = |world: &World, bases: RemoteBases| {
-        let with = (&Keyring::default(), bases);
         let tip = world.known().commit();
-        RenderedCommit::read_from(&|| world.mirror.reader(), tip, "", None, with).unwrap()
+        RenderedCommit::read_from(
+            &|| world.mirror.reader(),
+            tip,
+            "",
+            None,
+            &Keyring::default(),
+            bases,
+        )
+        .unwrap()
     };
     let known = read(&world, RemoteBases::new(kept.clone()));
     assert_eq!((known.manifests().len(), known.bases().len()), (1, 1));
@@ -521,9 +529,9 @@ fn a_file_behind_an_address_is_kept() {
 
     let name = (format!("{url}/latest/a.yaml"), "file");
     let first = CommitId::parse(known.bases().values().next().unwrap()).unwrap();
-    let same = kept.store_file((&name.0, name.1), map("web", "one").as_bytes(), Some(&first));
+    let same = kept.store_file(&name.0, name.1, map("web", "one").as_bytes(), Some(&first));
     assert_eq!(same.unwrap().1, first);
-    let other = kept.store_file((&name.0, name.1), map("web", "two").as_bytes(), Some(&first));
+    let other = kept.store_file(&name.0, name.1, map("web", "two").as_bytes(), Some(&first));
     let why = other.map(|_| ()).unwrap_err().to_string();
     assert!(why.contains("says something else than when it was first taken"), "{why}");
 }

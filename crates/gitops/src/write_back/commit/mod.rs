@@ -216,7 +216,7 @@ fn store(
     let id = match parent {
         None => {
             let within = deliver::remote_timeout(WriteKind::Change);
-            let (id, is_new) = mirror.begin(&changes, &message, (&author, &us), within)?;
+            let (id, is_new) = mirror.begin(&changes, &message, &author, &us, within)?;
             let moved = git::Error::Moved { reference: "the branch".to_owned(), attempts: 1 };
             Some(is_new.then_some(id).ok_or(moved)?)
         }
