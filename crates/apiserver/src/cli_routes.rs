@@ -30,6 +30,9 @@ use super::{
     gzip,
     streams::log::{self, LogRequest},
 };
+use crate::RollbackRequest;
+
+pub use crate::backend::RollbackReport;
 
 /// Most seconds for which a request waits; the caller then asks again.
 pub const WAIT_SECONDS_MAX: u64 = 600;
@@ -40,46 +43,6 @@ pub const TAIL_LINES_MAX: u32 = 1_000_000;
 pub const PUSH_BYTES_MAX: usize = 65 << 20;
 /// The header of a log's answer that names the pod.
 pub const POD_HEADER: &str = "mainstay-pod";
-
-/// The answer to a rollback or a promotion.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct RollbackReport {
-    /// The full id of the new commit; of the running commit when none was made.
-    pub commit: String,
-    /// The full id of the commit whose files the rollback restores.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target: Option<String>,
-    /// The first line of the rollback's commit message.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub subject: Option<String>,
-    /// The changes that the rollback makes in the cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub plan: Option<PlanReport>,
-    /// The reason why there is nothing to roll back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub nothing_to_do: Option<String>,
-    /// What happens instead of a new commit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub notice: Option<String>,
-    /// Whether the commit runs and is not pushed yet.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unpushed: bool,
-}
-
-/// A rollback that a person asks for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct RollbackRequest {
-    /// The commit to return to; by default the last one whose rollout succeeded.
-    pub revision: Option<String>,
-    /// The running commit for which the person saw the preview; with another one, nothing happens.
-    pub head: Option<String>,
-    /// Whether only the preview is wanted.
-    pub dry_run: bool,
-    /// The name of the person.
-    pub user: String,
-}
 
 /// One invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]

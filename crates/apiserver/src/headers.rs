@@ -8,16 +8,13 @@ use axum::{
 };
 
 use super::Api;
+use crate::audit::id::AuditId;
 
 /// The header that identifies one request in answers and in the audit log.
 pub(super) const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 /// Most bytes of an id that a client sends.
 const AUDIT_ID_BYTES_MAX: usize = 64;
-
-/// The id of a request, in its extensions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct AuditId(pub(super) HeaderValue);
 
 /// Gives each request its id (the client's, if the client sent one) and each answer its headers.
 pub(super) async fn common<F: Future<Output = Response>>(

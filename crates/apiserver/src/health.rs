@@ -8,15 +8,7 @@ use axum::{
 use serde_json::json;
 
 use super::Api;
-
-/// A condition that must hold for a server that answers requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Check {
-    /// One word (`log`, `source`).
-    pub name: &'static str,
-    /// The failure of the check; `None` when it passes.
-    pub failed: Option<String>,
-}
+use crate::Check;
 
 /// Passes as soon as the process answers.
 const PING: Check = Check { name: "ping", failed: None };

@@ -7,10 +7,7 @@ use axum::{
 };
 
 use crate::{
-    Failure, User,
-    authz::MASTERS,
-    headers::{AUDIT_ID, AuditId},
-    streams::strip_hop_by_hop,
+    Failure, User, audit::id::AuditId, authz::MASTERS, headers::AUDIT_ID, streams::strip_hop_by_hop,
 };
 
 /// The user of the servers' own requests, as in Kubernetes.

@@ -13,8 +13,8 @@ use model::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    RequestInfo, ResourceInfo, User, authz::Decision, caller::Impersonator, codec,
-    failure::FailureReason, fairness, headers::AuditId, request::decoded,
+    RequestInfo, ResourceInfo, User, audit::id::AuditId, authz::Decision, caller::Impersonator,
+    codec, failure::FailureReason, fairness, request::decoded,
 };
 
 /// Most bytes of a body that is written; larger ones are left out, and an annotation says so.

@@ -8,6 +8,7 @@
 
 mod event;
 mod file;
+pub(crate) mod id;
 #[cfg(test)]
 mod tests;
 

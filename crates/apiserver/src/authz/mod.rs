@@ -6,6 +6,7 @@
 //! [`rbac`] judge all users. Never here: authentication, or which fields of an object a user may
 //! write.
 
+mod decision;
 mod escalation;
 mod node;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use axum::{
 };
 use state::View;
 
+pub(super) use decision::{Decision, is_open};
 pub(super) use escalation::may_grant;
 
 use super::{
@@ -33,9 +35,6 @@ use super::{
 
 /// The group whose members may do everything, as in Kubernetes.
 pub(super) const MASTERS: &str = "system:masters";
-
-/// Paths that need no user: health, version, and hooks, whose signature the server checks.
-const OPEN: [&str; 5] = ["/healthz", "/livez", "/readyz", "/version", "/hooks/git"];
 
 /// An action that a user asks for.
 #[derive(Clone, Copy, Debug)]
@@ -128,14 +127,6 @@ fn requested(raw: &ResourceInfo, verb: &str, query: &Query) -> Result<ResourceIn
         resource.name = name.unwrap_or_default().to_owned();
     }
     Ok(resource)
-}
-
-/// Whether a path answers requests without a user.
-pub(super) fn is_open(path: &str) -> bool {
-    let below = |open: &&str| {
-        path.strip_prefix(*open).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    OPEN.iter().any(below)
 }
 
 /// Whether a user may do what a request asks for.
@@ -257,12 +248,4 @@ pub(super) fn questions(wanted: &User) -> Vec<ResourceInfo> {
         values.iter().map(move |value| ask(AUTHENTICATION, "userextras", key, "", value))
     });
     std::iter::once(account).chain(groups).chain(uid).chain(extra).collect()
-}
-
-/// The decision on an action, and its reason. In the extensions of an answer.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Decision {
-    pub(crate) allowed: bool,
-    /// The binding and the role that allow the action; empty when there is none.
-    pub(crate) reason: String,
 }

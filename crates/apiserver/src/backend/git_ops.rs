@@ -3,10 +3,12 @@
 
 use axum::{body::Bytes, http::HeaderMap};
 use futures_util::{FutureExt, future::BoxFuture};
-use model::{CommitFailure, CommitId, CommitName};
+use model::{CommitFailure, CommitId, CommitName, Key};
 use report::{BranchLine, PlanReport};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::{Draft, Failure, Peer, RollbackRequest, WriteRequest, cli_routes::RollbackReport};
+use crate::{Failure, Peer};
 
 /// Plans commits, and makes commits in the repository of the main source.
 pub trait GitOpsBackend: Send + Sync {
@@ -78,4 +80,73 @@ pub trait GitOpsBackend: Send + Sync {
     /// Handles the message of a Git host about a push; returns whether the pushed repository is a
     /// source. The signature is checked before the body is parsed.
     fn hook(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Result<bool, Failure>>;
+}
+
+/// A write that should become a commit.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WriteRequest {
+    /// The key of the object.
+    pub key: Key,
+    /// The manifest that the writer saw; absent for a new object.
+    pub before: Option<Value>,
+    /// The wanted manifest; absent for a deletion.
+    pub after: Option<Value>,
+    /// The name of the writer.
+    pub author: String,
+    /// The program of the writer, and the verb: `kubectl/v1.33.2 (patch)`.
+    pub via: String,
+    /// Whether the commit replaces values of the file that differ from the live object.
+    #[serde(default)]
+    pub adopt: bool,
+}
+
+/// The change that a write would make to a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Draft {
+    /// The path in the repository.
+    pub file: String,
+    /// The difference, as `git diff` shows it.
+    pub patch: String,
+}
+
+/// A rollback that a person asks for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackRequest {
+    /// The commit to return to; by default the last one whose rollout succeeded.
+    pub revision: Option<String>,
+    /// The running commit for which the person saw the preview; with another one, nothing happens.
+    pub head: Option<String>,
+    /// Whether only the preview is wanted.
+    pub dry_run: bool,
+    /// The name of the person.
+    pub user: String,
+}
+
+/// The answer to a rollback or a promotion.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RollbackReport {
+    /// The full id of the new commit; of the running commit when none was made.
+    pub commit: String,
+    /// The full id of the commit whose files the rollback restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The first line of the rollback's commit message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// The changes that the rollback makes in the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<PlanReport>,
+    /// The reason why there is nothing to roll back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nothing_to_do: Option<String>,
+    /// What happens instead of a new commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
+    /// Whether the commit runs and is not pushed yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unpushed: bool,
 }

@@ -4,8 +4,6 @@
 use futures_util::{FutureExt, future::BoxFuture};
 use report::{LogFacts, Sample};
 
-use crate::Check;
-
 /// Reports the health and the metrics of this server and of the Raft group.
 pub trait HealthBackend: Send + Sync {
     /// The state of the log.
@@ -21,4 +19,13 @@ pub trait HealthBackend: Send + Sync {
 
     /// The metrics that do not follow from State: counters of this server.
     fn samples(&self) -> Vec<Sample>;
+}
+
+/// A condition that must hold for a server that answers requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Check {
+    /// One word (`log`, `source`).
+    pub name: &'static str,
+    /// The failure of the check; `None` when it passes.
+    pub failed: Option<String>,
 }

@@ -14,8 +14,8 @@ use model::Timestamp;
 use crate::{Audit, webhooks::WebhookCaller};
 
 pub use extension_proxy::ExtensionProxy;
-pub use git_ops::GitOpsBackend;
-pub use health::HealthBackend;
+pub use git_ops::{Draft, GitOpsBackend, RollbackReport, RollbackRequest, WriteRequest};
+pub use health::{Check, HealthBackend};
 pub use node_proxy::NodeProxy;
 pub use scheduling::SchedulerBackend;
 pub use secrets::SecretsBackend;

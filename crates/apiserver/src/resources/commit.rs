@@ -10,13 +10,12 @@ use axum::http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::KindInfo;
 use model::{CommitFailure, CommitId, Key, Object, Seal};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::{Command, Expect, Op, Origin, Part, View};
 
 use super::{Ask, propose::WriteResult};
 use crate::{
-    Api, Failure,
+    Api, Failure, WriteRequest,
     failure::{Cause, Details},
 };
 
@@ -35,35 +34,6 @@ pub const NO_KEY: &str = "the cluster has no key for that: make one with `mainst
 /// The reason of a conflict between a write and a commit: to repeat the write on the newer object
 /// would undo the change of another user.
 const REAL: &str = "ChangedInGit";
-
-/// A write that should become a commit.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct WriteRequest {
-    /// The key of the object.
-    pub key: Key,
-    /// The manifest that the writer saw; absent for a new object.
-    pub before: Option<Value>,
-    /// The wanted manifest; absent for a deletion.
-    pub after: Option<Value>,
-    /// The name of the writer.
-    pub author: String,
-    /// The program of the writer, and the verb: `kubectl/v1.33.2 (patch)`.
-    pub via: String,
-    /// Whether the commit replaces values of the file that differ from the live object.
-    #[serde(default)]
-    pub adopt: bool,
-}
-
-/// The change that a write would make to a file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Draft {
-    /// The path in the repository.
-    pub file: String,
-    /// The difference, as `git diff` shows it.
-    pub patch: String,
-}
 
 /// Refuses a new Secret when the cluster has no key to seal it: every reader of the repository
 /// could read the Secret.

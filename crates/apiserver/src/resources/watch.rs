@@ -3,13 +3,9 @@
 //! A watcher holds only a cursor. The server makes its next lines from the history when the
 //! connection has room for them. So a client that does not read costs nothing and slows no other
 //! client; it gets 410 when the history no longer reaches back to its cursor. A line is written
-//! once for all watchers, and kept while they are likely to need it ([`Lines`]).
+//! once for all watchers, and kept while they are likely to need it (`Lines`).
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::{
     body::{Body, Bytes},
@@ -23,11 +19,12 @@ use state::{Change, View};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    Ask,
-    answer::{self, Shape},
+    Ask, answer,
+    answer::Shape,
     conversion,
     fields::Fields,
-    options::{self, Filter, ReadVersion},
+    options,
+    options::{Filter, ReadVersion},
     table,
 };
 use crate::{Api, Failure, negotiate::Form};
@@ -42,33 +39,6 @@ const WATCH_SECONDS_MAX: u64 = 3600;
 
 /// Bytes of lines that are sent together when many lines wait.
 const CHUNK_BYTES: usize = 64 << 10;
-
-/// Changes whose lines are kept. Watchers that read steadily are at most a few changes behind.
-const LINES_MAX: usize = 1024;
-
-/// Lines by revision, written by the first watcher that needs them.
-#[derive(Default)]
-pub(crate) struct Lines(Mutex<BTreeMap<Revision, Arc<ChangeLines>>>);
-
-/// The lines of one change.
-#[derive(Default)]
-struct ChangeLines {
-    added: OnceLock<Bytes>,
-    modified: OnceLock<Bytes>,
-    deleted: OnceLock<Bytes>,
-}
-
-impl Lines {
-    fn of(&self, revision: Revision) -> Arc<ChangeLines> {
-        // A panic while the lock is held leaves a map of complete lines.
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let written = lines.entry(revision).or_default().clone();
-        while lines.len() > LINES_MAX {
-            lines.pop_first();
-        }
-        written
-    }
-}
 
 /// The meaning of a change to one watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@
 //! The settings are not in State: whoever may write an object there could add an identity provider,
 //! or have a file of the servers sent to a receiver.
 
+mod active;
 mod check;
 pub(super) mod sync;
 pub(super) mod tasks;
@@ -20,9 +21,9 @@ use std::{
 
 use config::{ClusterSettings, Section, ServerConfig, SettingsRecord};
 use report::Sample;
-use state::Quota;
 use tokio::sync::watch;
 
+pub(crate) use self::active::ActiveSettings;
 pub use self::check::check_settings;
 use super::{Error, clock, issuers::Issuers};
 
@@ -32,14 +33,6 @@ const FILE: &str = "settings.json";
 /// The name under which differences of `source` are reported. Its credentials are files of each
 /// machine, so it is compared and not replicated.
 const SOURCE: &str = "source";
-
-/// The configuration that a server works with: its file, with the cluster's sections.
-#[derive(Clone)]
-pub(super) struct ActiveSettings {
-    pub(super) config: ServerConfig,
-    pub(super) issuers: Arc<Issuers>,
-    pub(super) quota: Quota,
-}
 
 /// A message for each setting that differs, by the setting's name.
 type Mismatches = BTreeMap<&'static str, String>;

@@ -1,0 +1,20 @@
+//! The parts of access control that other layers read: the open paths, and the result.
+
+/// Paths that need no user: health, version, and hooks, whose signature the server checks.
+const OPEN: [&str; 5] = ["/healthz", "/livez", "/readyz", "/version", "/hooks/git"];
+
+/// Whether a path answers requests without a user.
+pub(crate) fn is_open(path: &str) -> bool {
+    let below = |open: &&str| {
+        path.strip_prefix(*open).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    OPEN.iter().any(below)
+}
+
+/// The decision on an action, and its reason. In the extensions of an answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Decision {
+    pub(crate) allowed: bool,
+    /// The binding and the role that allow the action; empty when there is none.
+    pub(crate) reason: String,
+}
