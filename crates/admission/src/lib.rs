@@ -25,6 +25,7 @@
 //! connections between pods NetworkPolicies allow. [`join_token`] says which tokens let machines
 //! join, and [`deleted_nodes`] which certificates of nodes count no longer.
 
+mod attempt;
 pub mod deleted_nodes;
 pub mod escalation;
 pub mod join_token;
@@ -43,56 +44,12 @@ mod write;
 
 use serde_json::Value;
 
+pub use attempt::{Attempt, Refusal};
 pub use pod::TIMES;
 pub use quota::Ledger;
 pub use write::{Write, Writer};
 
-use kinds::KindInfo;
 use model::Object;
-use state::View;
-
-/// One write of one object.
-#[derive(Clone, Copy, Debug)]
-pub struct Attempt<'a> {
-    /// The cluster.
-    pub view: &'a View,
-    /// The kind of the object.
-    pub info: &'a KindInfo,
-    /// `status`, `scale`; empty for the object itself.
-    pub subresource: &'a str,
-    /// The stored object; `None` when the write creates it.
-    pub live: Option<&'a Object>,
-}
-
-/// The reason for a refusal.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{resource} {name:?} is forbidden: {why}")]
-pub struct Refusal {
-    /// `pods`, `deployments.apps`
-    pub resource: String,
-    /// The name of the object.
-    pub name: String,
-    /// The broken rule, in Kubernetes' words.
-    pub why: String,
-}
-
-impl Attempt<'_> {
-    fn is(&self, group: &str, plural: &str) -> bool {
-        self.info.group == group && self.info.plural == plural
-    }
-
-    fn creates_pod(&self) -> bool {
-        self.is("", "pods") && self.live.is_none() && self.subresource.is_empty()
-    }
-
-    fn resizes_pod(&self) -> bool {
-        self.is("", "pods") && self.subresource == "resize"
-    }
-
-    fn refused(&self, name: &str, why: &str) -> Refusal {
-        Refusal { resource: self.info.resource(), name: name.to_owned(), why: why.to_owned() }
-    }
-}
 
 /// Adds the defaults that follow from State, before the value is decoded.
 pub fn complete(attempt: &Attempt<'_>, value: &mut Value) -> Result<(), Refusal> {

@@ -14,10 +14,10 @@ use openraft::rt::WatchReceiver;
 
 use super::{
     FORMAT_MIN, StateMachine,
+    member::Member,
     network::Connection,
     node::{Inner, RaftNode},
     types::NodeId,
-    values::Member,
     wire::Kind,
 };
 

@@ -10,10 +10,11 @@ use std::{
 
 use super::{
     Error, StateMachine,
+    member::Member,
     network::Connection,
     node::{Inner, RaftNode, stopped},
     types::NodeId,
-    values::{Member, Role},
+    values::Role,
     wire::Kind,
 };
 

@@ -25,6 +25,7 @@
 )]
 
 mod disk;
+mod error;
 mod flush;
 mod formats;
 mod key_file;
@@ -32,6 +33,7 @@ mod keys;
 mod lead;
 mod lease;
 mod log;
+mod member;
 mod members;
 mod meta;
 mod mutex;
@@ -56,16 +58,16 @@ mod values;
 mod wire;
 
 pub use disk::{Disk, RealDisk};
+pub use error::Error;
 pub use key_file::KeyFile;
 pub use log::{FSYNC_BUCKETS_SECONDS, FsyncTimes};
+pub use member::Member;
 pub use network::{ByteStream, Connecting, Dial, TcpDial, TlsDial};
 pub use node::RaftNode;
 pub use salvage::salvage;
 pub use state_machine::{AppliedIndex, DIGEST_EVERY};
 pub use types::NodeId;
-pub use values::{
-    Config, Digest, Divergence, Member, Metrics, Peer, ProposeError, ReadError, Role,
-};
+pub use values::{Config, Digest, Divergence, Metrics, Peer, ProposeError, ReadError, Role};
 
 /// The advice for a server that lost entries or votes.
 const JOIN_ANEW: &str = "With other servers alive: stop this one, remove its folder, and let it \
@@ -128,64 +130,6 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// Called after every [`DIGEST_EVERY`] entries, on the apply path.
     fn digest(&self) -> u64;
-}
-
-/// The reason why a node could not start, or a change of the cluster failed.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The disk returned an error; every acknowledged entry is on disk.
-    #[error("{what}")]
-    Io {
-        /// The operation and the file.
-        what: String,
-        /// The error of the operating system.
-        #[source]
-        source: std::io::Error,
-    },
-    /// A file of the log is damaged, and no other server can restore its content.
-    #[error("{what}; {hint}")]
-    Damaged {
-        /// The file, the position of the damage, and its kind.
-        what: String,
-        /// The advice for the operator.
-        hint: String,
-    },
-    /// A later release wrote a file of the log. The file is whole.
-    #[error("{0} was written by a newer mainstay: update this server; nothing is lost")]
-    Newer(String),
-    /// A key is missing that the log is encrypted with. Its files are whole and unchanged.
-    #[error("{what}; {hint}")]
-    Key {
-        /// What cannot be read, and the name of the key or the file.
-        what: String,
-        /// The advice for the operator.
-        hint: String,
-    },
-    /// Another process uses the same directory.
-    #[error("{0} is in use by another process; stop it, or give this server its own directory")]
-    InUse(String),
-    /// The configuration is invalid.
-    #[error("configuration: {0}")]
-    Config(String),
-    /// Only the leader can do this.
-    #[error("only the leader can do this; the leader is {}", values::name_of(.0))]
-    NotLeader(Option<Member>),
-    /// The change of members was refused or did not finish in time.
-    #[error("membership: {0}")]
-    Membership(String),
-    /// The machine cannot continue; the text is the complete message.
-    #[error("{0}")]
-    Refused(String),
-    /// The node has stopped, after a disk error or by shutdown; restart the process.
-    #[error("the log has stopped: {0}")]
-    Stopped(String),
-}
-
-impl Error {
-    fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
-        let what = what.into();
-        move |source| Self::Io { what, source }
-    }
 }
 
 #[cfg(test)]

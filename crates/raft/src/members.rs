@@ -14,10 +14,10 @@ use tokio::time::Instant;
 
 use super::{
     Error, StateMachine,
+    member::Member,
     mutex::lock,
     node::{RETRY, RaftNode, stopped},
     types::{NodeId, Types},
-    values::Member,
 };
 
 impl<M: StateMachine> RaftNode<M> {

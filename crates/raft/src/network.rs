@@ -4,34 +4,41 @@
 //! Heartbeats, entries and snapshots have separate connections, so a long snapshot never delays a
 //! heartbeat. A connection that failed in the middle of a request is dropped.
 
-use std::collections::BTreeMap;
-use std::future::Future;
-use std::io;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
-
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    io,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
-use openraft::{BasicNode, OptionalSend};
+
+use openraft::{
+    BasicNode, OptionalSend,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
+    raft::{
+        AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
+    },
+};
 use rustls::pki_types::ServerName;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 use tokio_rustls::TlsConnector;
 
-use super::lease::VoteHolds;
-use super::mutex::lock;
-use super::types::{NodeId, Snapshot, SnapshotBytes, Types, Vote};
-use super::values::Member;
-use super::wire::{
-    AppendAnswer, AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame,
-    write_frame,
+use super::{
+    lease::VoteHolds,
+    member::Member,
+    mutex::lock,
+    types::{NodeId, Snapshot, SnapshotBytes, Types, Vote},
+    wire::{
+        AppendAnswer, AppendRequest, Kind, SnapshotHead, To, bad, encode_append, read_frame,
+        write_frame,
+    },
 };
 
 /// Bytes of a snapshot in one frame.

@@ -27,14 +27,15 @@ use super::{
     keys::Keys,
     lease::VoteHolds,
     log::Log,
+    member::Member,
     mutex::lock,
     network::{Connection, Dial},
     snapshot::Snapshots,
     state_machine::{AppliedIndex, Digests, Driver, Refusal},
     types::{Command, NodeId, Types, term_of},
     values::{
-        Config, Digest, Divergence, Member, Metrics, PROPOSED_BYTES_MAX, Peer, ProposeError,
-        ReadError, Role,
+        Config, Digest, Divergence, Metrics, PROPOSED_BYTES_MAX, Peer, ProposeError, ReadError,
+        Role,
     },
     wire::Kind,
 };

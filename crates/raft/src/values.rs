@@ -10,6 +10,7 @@ use super::{
     disk::{Disk, RealDisk},
     key_file::KeyFile,
     log::{FsyncTimes, SEGMENT_BYTES},
+    member::{Member, name_of},
     types::NodeId,
 };
 
@@ -108,24 +109,6 @@ impl Config {
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| Error::Config(error.to_string()))
-    }
-}
-
-/// A server of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
-    /// The id in the log.
-    pub id: NodeId,
-    /// The address of the server.
-    pub address: String,
-    /// Whether the server votes; a learner only follows.
-    pub voter: bool,
-}
-
-pub(super) fn name_of(member: &Option<Member>) -> String {
-    match member {
-        Some(member) => format!("{} at {}", member.id, member.address),
-        None => "not known yet".into(),
     }
 }
 

@@ -5,8 +5,10 @@ use model::{CommitId, Problem, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{OnFailure, SOURCE_NAME_MAX};
 use crate::{Atomic, GitSourceUnits, Kind, meta::field::Check};
+
+/// Most characters of a source's name, because the names of its commits begin with it.
+pub(super) const SOURCE_NAME_MAX: usize = 180;
 
 /// A branch, tag or commit of a repository, which the cluster follows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -291,4 +293,17 @@ impl Kind for GitSource {
             check.forbidden("spec.dependsOn", "may not name the source itself");
         }
     }
+}
+
+/// The reaction to a failed rollout of a commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum OnFailure {
+    /// The cluster applies a revert of the commit, and pushes it.
+    #[default]
+    Revert,
+    /// The cluster applies a revert of the commit, and does not push it.
+    Hold,
+    /// The failed commit stays, and people decide.
+    Ignore,
 }

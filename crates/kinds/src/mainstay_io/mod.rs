@@ -25,15 +25,13 @@ pub use commit::{
 };
 pub use freeze::{Freeze, FreezeSpec};
 pub use git_source::{
-    GitReference, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus, PathDeadline,
-    PruneSpec, VerifyMode, VerifySpec,
+    GitReference, GitSource, GitSourceJudged, GitSourceSpec, GitSourceStatus, OnFailure,
+    PathDeadline, PruneSpec, VerifyMode, VerifySpec,
 };
 pub use rollout::{CommitPurpose, CommitRollout, RolloutState, UnpushedCommit, UnpushedCommits};
 
 /// The group of mainstay's own kinds.
 pub const GROUP: &str = "mainstay.io";
-/// Most characters of a source's name, because the names of its commits begin with it.
-pub(crate) const SOURCE_NAME_MAX: usize = 180;
 /// The version of mainstay's own kinds.
 pub const API_VERSION: &str = "mainstay.io/v1";
 
@@ -77,19 +75,6 @@ macro_rules! own_kind {
 own_kind!(Commit, "Commit", "commits");
 own_kind!(GitSource, "GitSource", "gitsources");
 own_kind!(Freeze, "Freeze", "freezes");
-
-/// The reaction to a failed rollout of a commit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub enum OnFailure {
-    /// The cluster applies a revert of the commit, and pushes it.
-    #[default]
-    Revert,
-    /// The cluster applies a revert of the commit, and does not push it.
-    Hold,
-    /// The failed commit stays, and people decide.
-    Ignore,
-}
 
 /// The type of a receiver of notices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -4,7 +4,7 @@ use k8s_openapi::Resource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::SOURCE_NAME_MAX;
+use super::git_source::SOURCE_NAME_MAX;
 use crate::{GitSource, GitSourceSpec, meta::names};
 
 /// The part of a source that is accepted or refused together.

@@ -19,6 +19,7 @@ mod lists;
 pub(super) mod node;
 mod patches;
 mod proof;
+mod repository;
 mod secret;
 mod site;
 mod text;
@@ -35,6 +36,7 @@ pub use self::{
     delta::Delta,
     lists::new_file,
     proof::{Rewritten, with_file},
+    repository::Repository,
     tree::Changes,
 };
 use kinds::{FieldError, Kinds, Strictness};
@@ -45,7 +47,6 @@ use self::{
     proof::Expectation,
     site::{Change, Refusal, Site},
 };
-use super::{Options, PathContent};
 
 /// Most fields of one write that may be written in separate places; with more fields, one place
 /// must fit all of them.
@@ -60,25 +61,6 @@ pub enum Edit {
     Change(Delta),
     /// The object is deleted.
     Delete,
-}
-
-/// Gives access to the commit that [`rewrite`] changes.
-#[derive(Clone, Copy)]
-pub struct Repository<'a> {
-    /// The options of the rendering.
-    pub options: &'a Options,
-    /// All kinds of the cluster, including those that the commit defines.
-    pub kinds: &'a Kinds,
-    /// The followed folder; empty for the whole repository.
-    pub root: &'a str,
-    /// Reads the content of a path.
-    pub find: &'a dyn Fn(&str) -> PathContent,
-    /// Whether a file is read directly, without a kustomization for its folder.
-    pub is_plain: &'a dyn Fn(&str) -> bool,
-    /// Finds the folders whose kustomizations have read a path.
-    pub readers: &'a dyn Fn(&str) -> Vec<String>,
-    /// Creates the bytes of a new file with one object: [`new_file()`], or a sealed file.
-    pub new_file: &'a dyn Fn(&Value) -> Result<Vec<u8>, Problem>,
 }
 
 /// Finds the files to change, changes them, and renders the result. `now` is the commit with all
