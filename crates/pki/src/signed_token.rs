@@ -1,24 +1,25 @@
-//! Tokens that others sign: JSON Web Tokens of identity providers (RFC 7515, RFC 7517, RFC 7518).
+//! Verifies the JSON Web Tokens of identity providers (RFC 7515, RFC 7517, RFC 7518).
 //!
-//! Other than the cluster's own tokens ([`TokenKey`](super::TokenKey)), their headers have to be
-//! parsed. A header chooses among the algorithms that the configuration allows, and a key counts
-//! for algorithms of its own type alone.
+//! `jsonwebtoken` parses the keys and verifies the signatures. This module adds the policy: a
+//! header chooses among the algorithms that the configuration allows and has no critical
+//! extensions, and a key is valid only for the algorithms of its type. The caller validates the
+//! claims.
+
+use std::fmt;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
-    RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
-    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents,
-    UnparsedPublicKey, VerificationAlgorithm,
+use jsonwebtoken::{
+    Algorithm, DecodingKey,
+    jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse},
 };
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// Most keys of an issuer that are read. Issuers have two or three; a token without a key id is
 /// tried with each.
 const KEYS_MAX: usize = 64;
 
-/// Why a token does not count.
+/// The reason why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
     /// The text is not a signed token, or its header asks for something else than a signature.
@@ -42,9 +43,11 @@ pub struct SignedToken<'a> {
     signed: &'a str,
     header: Header,
     claims: Value,
-    signature: Vec<u8>,
+    /// The signature in base64url.
+    signature: &'a str,
 }
 
+/// The header of `jsonwebtoken` ignores `crit`, and cannot name an unknown algorithm in an error.
 #[derive(Clone, Debug, Deserialize)]
 struct Header {
     alg: String,
@@ -55,7 +58,7 @@ struct Header {
 }
 
 impl<'a> SignedToken<'a> {
-    /// Takes a token apart.
+    /// Parses a token without verifying it.
     pub fn parse(token: &'a str) -> Result<Self, SignatureError> {
         let wrong = |what: &str| SignatureError::Malformed(what.to_owned());
         let parts = token.rsplit_once('.');
@@ -69,10 +72,11 @@ impl<'a> SignedToken<'a> {
         }
         let claims: Value = serde_json::from_slice(&decoded(claims)?)
             .map_err(|error| wrong(&format!("its claims: {error}")))?;
-        Ok(Self { signed, header, claims, signature: decoded(signature)? })
+        decoded(signature)?;
+        Ok(Self { signed, header, claims, signature })
     }
 
-    /// The issuer that the token names. Nothing has proved it yet.
+    /// The issuer that the token names. It is not verified yet.
     pub fn issuer(&self) -> &str {
         self.claims["iss"].as_str().unwrap_or_default()
     }
@@ -81,18 +85,22 @@ impl<'a> SignedToken<'a> {
     /// algorithms.
     pub fn verify(&self, keys: &IssuerKeys, allowed: &[String]) -> Result<&Value, SignatureError> {
         let Header { alg, kid, .. } = &self.header;
-        if !allowed.contains(alg) || !ALGORITHMS.contains(&alg.as_str()) {
-            return Err(SignatureError::Algorithm(alg.clone()));
-        }
-        let is_meant = |key: &&IssuerKey| (kid.is_empty() || key.id == *kid) && key.is_for(alg);
-        let mut meant = keys.0.iter().filter(is_meant).peekable();
-        if meant.peek().is_none() {
+        let is_allowed = allowed.contains(alg) && ALGORITHMS.contains(&alg.as_str());
+        let algorithm = alg.parse::<Algorithm>().ok().filter(|_| is_allowed);
+        let algorithm = algorithm.ok_or_else(|| SignatureError::Algorithm(alg.clone()))?;
+        let matches = |key: &&IssuerKey| {
+            (kid.is_empty() || key.id == *kid) && key.algorithms.contains(&algorithm)
+        };
+        let mut candidates = keys.0.iter().filter(matches).peekable();
+        if candidates.peek().is_none() {
             return Err(SignatureError::UnknownKey(kid.clone()));
         }
-        match meant.any(|key| key.has_signed(alg, self.signed.as_bytes(), &self.signature)) {
-            true => Ok(&self.claims),
-            false => Err(SignatureError::Signature),
-        }
+        let has_signed = |key: &IssuerKey| {
+            let message = self.signed.as_bytes();
+            jsonwebtoken::crypto::verify(self.signature, message, &key.public, algorithm)
+                .is_ok_and(|is_valid| is_valid)
+        };
+        if candidates.any(has_signed) { Ok(&self.claims) } else { Err(SignatureError::Signature) }
     }
 }
 
@@ -104,23 +112,13 @@ pub const ALGORITHMS: [&str; 9] =
 #[derive(Clone, Debug, Default)]
 pub struct IssuerKeys(Vec<IssuerKey>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct IssuerKey {
     id: String,
-    /// The only algorithm of the key; empty when the issuer names none.
-    algorithm: String,
-    public: PublicKey,
-}
-
-#[derive(Clone, Debug)]
-enum PublicKey {
-    /// The modulus and the exponent, without leading zeroes.
-    Rsa(Vec<u8>, Vec<u8>),
-    /// An uncompressed point.
-    P256(Vec<u8>),
-    /// An uncompressed point.
-    P384(Vec<u8>),
-    Ed25519(Vec<u8>),
+    /// The algorithms of the key's type, or only the one that the issuer names. Never an HMAC
+    /// algorithm, which would use the public key as a secret.
+    algorithms: Vec<Algorithm>,
+    public: DecodingKey,
 }
 
 impl IssuerKeys {
@@ -142,62 +140,58 @@ impl IssuerKeys {
 
 impl IssuerKey {
     fn read(key: &Value) -> Option<Self> {
-        let text = |name: &str| key[name].as_str().unwrap_or_default();
-        let bytes = |name: &str| BASE64.decode(text(name).trim_end_matches('=')).ok();
-        let number = |name: &str| {
-            let bytes = bytes(name)?;
-            let zeroes = bytes.iter().take_while(|byte| **byte == 0).count();
-            Some(bytes[zeroes..].to_vec())
-        };
-        let point = || Some([&[4][..], &bytes("x")?, &bytes("y")?].concat());
-        if !matches!(text("use"), "" | "sig") {
+        use Algorithm::{ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512};
+        let jwk: Jwk = serde_json::from_value(normalize(key)?).ok()?;
+        if !matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature)) {
             return None;
         }
-        let public = match (text("kty"), text("crv")) {
-            ("RSA", _) => PublicKey::Rsa(number("n")?, number("e")?),
-            ("EC", "P-256") => PublicKey::P256(point()?),
-            ("EC", "P-384") => PublicKey::P384(point()?),
-            ("OKP", "Ed25519") => PublicKey::Ed25519(bytes("x")?),
+        let mut algorithms = match &jwk.algorithm {
+            AlgorithmParameters::RSA(_) => vec![RS256, RS384, RS512, PS256, PS384, PS512],
+            AlgorithmParameters::EllipticCurve(ec) if ec.curve == EllipticCurve::P256 => {
+                vec![ES256]
+            }
+            AlgorithmParameters::EllipticCurve(ec) if ec.curve == EllipticCurve::P384 => {
+                vec![ES384]
+            }
+            AlgorithmParameters::OctetKeyPair(pair) if pair.curve == EllipticCurve::Ed25519 => {
+                vec![EdDSA]
+            }
             _ => return None,
         };
-        Some(Self { id: text("kid").to_owned(), algorithm: text("alg").to_owned(), public })
-    }
-
-    fn is_for(&self, algorithm: &str) -> bool {
-        let fits = match self.public {
-            PublicKey::Rsa(..) => algorithm.starts_with("RS") || algorithm.starts_with("PS"),
-            PublicKey::P256(_) => algorithm == "ES256",
-            PublicKey::P384(_) => algorithm == "ES384",
-            PublicKey::Ed25519(_) => algorithm == "EdDSA",
-        };
-        fits && (self.algorithm.is_empty() || self.algorithm == algorithm)
-    }
-
-    fn has_signed(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
-        let with = |kind: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(kind, key).verify(text, signature).is_ok()
-        };
-        match &self.public {
-            PublicKey::Rsa(n, e) => rsa(algorithm).is_some_and(|kind| {
-                RsaPublicKeyComponents { n, e }.verify(kind, text, signature).is_ok()
-            }),
-            PublicKey::P256(point) => with(&ECDSA_P256_SHA256_FIXED, point),
-            PublicKey::P384(point) => with(&ECDSA_P384_SHA384_FIXED, point),
-            PublicKey::Ed25519(key) => with(&ED25519, key),
+        if let Some(named) = jwk.common.key_algorithm {
+            let named = named.to_string().parse::<Algorithm>().ok();
+            algorithms.retain(|algorithm| Some(*algorithm) == named);
         }
+        let public = DecodingKey::from_jwk(&jwk).ok()?;
+        Some(Self { id: jwk.common.key_id.unwrap_or_default(), algorithms, public })
     }
 }
 
-fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
-    Some(match algorithm {
-        "RS256" => &RSA_PKCS1_2048_8192_SHA256,
-        "RS384" => &RSA_PKCS1_2048_8192_SHA384,
-        "RS512" => &RSA_PKCS1_2048_8192_SHA512,
-        "PS256" => &RSA_PSS_2048_8192_SHA256,
-        "PS384" => &RSA_PSS_2048_8192_SHA384,
-        "PS512" => &RSA_PSS_2048_8192_SHA512,
-        _ => return None,
-    })
+impl fmt::Debug for IssuerKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut key = f.debug_struct("IssuerKey");
+        key.field("id", &self.id).field("algorithms", &self.algorithms).finish_non_exhaustive()
+    }
+}
+
+/// The members of a key that verification needs, in the strict form of RFC 7518. Some providers
+/// publish empty members, padded base64 or RSA numbers with leading zeroes.
+fn normalize(key: &Value) -> Option<Value> {
+    let mut members = Map::new();
+    for name in ["kty", "crv", "use", "alg", "kid", "n", "e", "x", "y"] {
+        let Some(text) = key[name].as_str().filter(|text| !text.is_empty()) else { continue };
+        let text = match name {
+            "n" | "e" => {
+                let bytes = BASE64.decode(text.trim_end_matches('=')).ok()?;
+                let zeroes = bytes.iter().take_while(|byte| **byte == 0).count();
+                BASE64.encode(&bytes[zeroes..])
+            }
+            "x" | "y" => text.trim_end_matches('=').to_owned(),
+            _ => text.to_owned(),
+        };
+        members.insert(name.to_owned(), text.into());
+    }
+    Some(members.into())
 }
 
 #[cfg(test)]
@@ -284,5 +278,40 @@ mod tests {
             assert!(with(name, value).unwrap_err().contains("no key"), "{name}");
         }
         assert!(IssuerKeys::read(b"<html>").is_err());
+    }
+
+    #[test]
+    fn keys_with_padding_leading_zeroes_or_empty_members_verify() {
+        let mut document: Value = serde_json::from_str(KEYS).unwrap();
+        let modulus = BASE64.decode(document["keys"][0]["n"].as_str().unwrap()).unwrap();
+        let modulus = [&[0][..], &modulus].concat();
+        document["keys"][0]["n"] = base64::prelude::BASE64_URL_SAFE.encode(modulus).into();
+        document["keys"][0]["alg"] = "".into();
+        let x = format!("{}=", document["keys"][1]["x"].as_str().unwrap());
+        document["keys"][1]["x"] = x.into();
+        let keys = IssuerKeys::read(document.to_string().as_bytes()).unwrap();
+        for token in TOKENS.lines() {
+            assert_eq!(verify(token, &keys, &all()).unwrap()["sub"], "ann");
+        }
+    }
+
+    #[test]
+    fn key_that_names_an_algorithm_verifies_only_that_one() {
+        let mut document: Value = serde_json::from_str(KEYS).unwrap();
+        document["keys"][0]["alg"] = "PS256".into();
+        let keys = IssuerKeys::read(document.to_string().as_bytes()).unwrap();
+        let tokens = TOKENS.lines().zip(ALGORITHMS);
+        let verified = tokens.filter(|(token, _)| verify(token, &keys, &all()).is_ok());
+        let verified: Vec<_> = verified.map(|(_, algorithm)| algorithm).collect();
+        assert_eq!(verified, ["PS256", "ES256", "ES384", "EdDSA"]);
+    }
+
+    #[test]
+    fn hmac_is_rejected_even_when_the_caller_allows_it() {
+        let keys = IssuerKeys::read(KEYS.as_bytes()).unwrap();
+        let header = BASE64.encode(r#"{"alg":"HS256","kid":"rsa"}"#);
+        let token = format!("{header}.{}.AAAA", BASE64.encode("{}"));
+        let error = verify(&token, &keys, &["HS256".to_owned()]).unwrap_err();
+        assert_eq!(error, SignatureError::Algorithm("HS256".into()));
     }
 }
