@@ -1,5 +1,6 @@
 //! Reports an object whose next step is too large for a log entry.
 
+use controller_core::batch::Batch;
 use k8s_openapi::api::{
     apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
     batch::v1::Job,
@@ -8,8 +9,6 @@ use k8s_openapi::api::{
 use model::{Key, Object, Timestamp};
 use serde_json::{Value, json};
 use state::{Command, ENTRY_BYTES_MAX};
-
-use crate::batch::Batch;
 
 /// The reason of the condition and of the event.
 pub const REASON: &str = "TooLarge";

@@ -9,16 +9,16 @@
 use std::collections::BTreeSet;
 
 use admission::join_token;
+use controller_core::{batch::Batch, pods, survivors::home};
 use k8s_openapi::api::core::v1::{Node, Pod, Secret};
 use kinds::GitSource;
 use model::{Key, NodeName, Object, session::Survivor};
 use state::{Command, View};
 
 use super::{
-    batch::Batch,
     cluster::{roster, token},
-    pods,
-    survivors::{self, Patience},
+    survivors,
+    survivors::Patience,
 };
 
 /// The commands that change an older State before a server goes on from it; each may be refused
@@ -83,6 +83,6 @@ pub fn remove_replaced(view: &View, node: &NodeName, reported: &[Survivor]) -> V
 
 /// Whether a controller creates another pod for this one, and does not count it as a run.
 fn is_made_again(pod: &Object) -> bool {
-    let home: Option<Key> = survivors::home(pod);
+    let home: Option<Key> = home(pod);
     home.is_some_and(|home| home != *pod.key())
 }

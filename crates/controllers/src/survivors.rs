@@ -16,14 +16,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use controller_core::survivors::Survivors;
+use controller_core::{
+    Inputs,
+    batch::{Batch, PREFIX_MAX},
+    pods,
+    survivors::{home, is_ending, is_here},
+};
 use k8s_openapi::{
-    api::{
-        batch::v1::Job,
-        core::v1::{Node, Pod},
-    },
+    api::core::v1::{Node, Pod},
     jiff,
 };
-use kinds::{GitSource, is_workload};
+use kinds::GitSource;
 use model::{
     Cidr, GroupKind, Key, NodeName, Object, Timestamp,
     session::{Hello, Survivor},
@@ -31,12 +35,7 @@ use model::{
 use serde_json::Value;
 use state::{Command, Keep, MAIN_SOURCE, View};
 
-use super::{
-    Inputs,
-    batch::{Batch, PREFIX_MAX},
-    cluster::roster,
-    pods,
-};
+use super::cluster::roster;
 
 /// The annotation of a node that was ready in the previous cluster: the time until which it is
 /// awaited (RFC 3339).
@@ -61,111 +60,6 @@ const SUFFIX_MAX: usize = 10;
 
 /// Most nodes that a reason names; it counts the others.
 const NAMED_MAX: usize = 3;
-
-/// The survivors that agents reported, by node.
-///
-/// Like leases, they are not in the log: an agent reports its survivors again to the next leader,
-/// until it has its assignment.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Survivors(BTreeMap<NodeName, Vec<Survivor>>);
-
-impl Survivors {
-    /// Stores the survivors that a node's agent reports, without those that have no uid. Of those
-    /// that cannot be kept, only pods that may exist only once matter. Returns how many remain.
-    pub fn bring(&mut self, node: &NodeName, mut pods: Vec<Survivor>) -> usize {
-        let matters = |s: &Survivor| !is_ending(s) || pods::is_single(&s.pod);
-        pods.retain(|s| s.pod.key().is::<Pod>() && !s.pod.uid().is_empty() && matters(s));
-        let count = pods.len();
-        self.0.insert(node.clone(), pods);
-        count
-    }
-
-    /// Removes the survivors of a node; returns whether there were any.
-    pub fn leave(&mut self, node: &NodeName) -> bool {
-        self.0.remove(node).is_some()
-    }
-
-    /// Whether no agent has reported survivors.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The number of survivors that a node's agent reported; `None` before its report.
-    pub fn count_of(&self, node: &NodeName) -> Option<usize> {
-        self.0.get(node).map(Vec::len)
-    }
-
-    /// The number of survivors that are not yet pods of this cluster.
-    pub fn waiting(&self, view: &View) -> usize {
-        self.homeless(view).count()
-    }
-
-    /// The survivors that are not yet pods of this cluster.
-    fn homeless<'a>(
-        &'a self,
-        view: &'a View,
-    ) -> impl Iterator<Item = (&'a NodeName, &'a Survivor)> {
-        let all = self.0.iter().flat_map(|(node, pods)| pods.iter().map(move |pod| (node, pod)));
-        all.filter(|(_, survivor)| !is_here(view, survivor))
-    }
-
-    /// Whether a survivor with this pod's name is not yet a pod of this cluster.
-    pub(super) fn has(&self, view: &View, pod: &Key) -> bool {
-        self.node_of(view, pod).is_some()
-    }
-
-    /// The node of a survivor with this pod's name that is not a pod of this cluster.
-    pub(super) fn node_of<'a>(&'a self, view: &'a View, pod: &Key) -> Option<&'a NodeName> {
-        let mut homeless = self.homeless(view);
-        homeless.find(|(_, survivor)| survivor.pod.key() == pod).map(|(node, _)| node)
-    }
-
-    /// The seconds in which a node has surely stopped its survivors that may exist only once, and
-    /// whose successor could start elsewhere; `None` without such survivors. The node may be cut
-    /// off before it hears that they must stop.
-    fn stop_seconds(&self, view: &View, node: &NodeName) -> Option<i64> {
-        let of_node = self.homeless(view).filter(|(on, _)| *on == node).map(|(_, s)| &s.pod);
-        let is_followed = |pod: &Object| view.pods_on(node).any(|next| next.key() == pod.key());
-        let grace =
-            |pod: &Object| pod.view::<Pod>()?.spec.as_ref()?.termination_grace_period_seconds;
-        let stopping = of_node.filter(|pod| pods::is_single(pod) && !is_followed(pod));
-        stopping.map(|pod| grace(pod).unwrap_or(0).saturating_add(pods::FENCED_SECONDS)).max()
-    }
-
-    /// The number of survivors of a ReplicaSet for which no waiting pod exists that they could
-    /// replace.
-    pub(super) fn of_set(&self, view: &View, set: &Key) -> usize {
-        let homeless = self.homeless(view).filter(|(_, s)| home(&s.pod).as_ref() == Some(set));
-        let uid = view.object(set).map(Object::uid).unwrap_or_default();
-        let waits = |pod: &&Object| pod.view::<Pod>().is_some_and(|pod| pods::node(pod).is_none());
-        homeless.count().saturating_sub(view.owned_by(uid).filter(waits).count())
-    }
-}
-
-fn is_ending(survivor: &Survivor) -> bool {
-    survivor.pod.is_terminating() || survivor.status.phase.as_deref() != Some("Running")
-}
-
-/// Whether a survivor is a pod of this cluster by now.
-fn is_here(view: &View, survivor: &Survivor) -> bool {
-    view.object(survivor.pod.key()).is_some_and(|pod| pod.uid() == survivor.pod.uid())
-}
-
-/// The key that a survivor shares with the pod that it replaces: its ReplicaSet, or its own name
-/// when it has no controller. Pods of Jobs have no such key, because the Job counts its own pods.
-/// Hooks have none either, because they run again with their commit.
-pub(super) fn home(pod: &Object) -> Option<Key> {
-    let owners = pod.owners().iter();
-    let mut controllers = owners.filter(|owner| owner.controller == Some(true));
-    match controllers.next() {
-        Some(owner) => {
-            let kind = GroupKind::from_api_version(&owner.api_version, &owner.kind);
-            let set = Key::new(kind, &pod.key().namespace, &owner.name);
-            Some(set).filter(|set| is_workload(set) && !set.is::<Job>())
-        }
-        None => Some(pod.key().clone()).filter(|_| kinds::order(pod).hook.is_none()),
-    }
-}
 
 /// The survivors that may replace a pod, by the key of [`home`].
 pub(super) struct Offers<'a> {
@@ -448,7 +342,7 @@ pub struct SettledView {
 impl SettledView {
     /// Notes that the controllers have no commands left for `view` and these survivors.
     pub fn new(view: &View, survivors: &Survivors) -> Self {
-        Self { view: view.clone(), nodes: survivors.0.keys().cloned().collect() }
+        Self { view: view.clone(), nodes: survivors.nodes().cloned().collect() }
     }
 
     /// Whether the cluster has decided on the survivors of a node: every source was read, and the
@@ -584,7 +478,7 @@ impl NodeRejoin {
 
     /// The survivors that were not kept, each with the reason.
     pub fn lost(&self, view: &View, survivors: &Survivors) -> Vec<String> {
-        let all = survivors.0.get(&self.node).into_iter().flatten();
+        let all = survivors.on_node(&self.node);
         let lost = all.filter(|survivor| !is_here(view, survivor));
         let why =
             |s: &Survivor| format!("{} is not kept: {}", s.pod.key(), why_not(view, &self.node, s));

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::scheduler::Cluster;
+use controller_core::{Inputs, Note, size};
 use model::{Key, Revision, Timestamp};
 use state::{Command, View};
 
-use super::{CONTROLLERS, Inputs, Note, cluster::scheduler, size};
+use super::{CONTROLLERS, cluster::scheduler};
 
 /// Seconds until an object is planned again after its command was refused, when nothing changes
 /// meanwhile: long enough not to fill the log with refusals, short enough for a user who frees an

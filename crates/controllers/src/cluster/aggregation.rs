@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use model::{Key, Object, Selector};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Fills in the rules of aggregated roles.
 pub(crate) const CONTROLLER: Controller =

@@ -27,7 +27,9 @@ use model::{Key, Labels, NodeName, Object, Revision, Timestamp, session::Assignm
 use state::{Change, View};
 
 use self::objects::{is_on, is_shared, own_objects, shared_object, shared_objects};
-pub use self::objects::{objects_for, used_by};
+pub use controller_core::references::used_by;
+
+pub use self::objects::objects_for;
 use crate::network::external_ips;
 
 /// Most bytes of objects in one frame; a larger set is sent in parts. This is a quarter of the

@@ -7,13 +7,12 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kinds::CLEANUP;
 use model::{GroupKind, Key, Object, Timestamp};
 use serde_json::{Value, json};
 use state::{Change, Command, Expect, Op, Part, View};
-
-use crate::{Controller, Inputs, ReconcileResult};
 
 /// Most objects of a kind that one step deletes; the next step deletes further ones. This limits
 /// the size of one log entry.

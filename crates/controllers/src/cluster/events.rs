@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::core::v1::Event;
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Deletes every event after its lifetime.
 pub(crate) const CONTROLLER: Controller =
@@ -17,7 +16,11 @@ fn all(view: &View) -> BTreeSet<Key> {
 }
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
-    if change.key.is::<Event>() { crate::still(&change.key, view) } else { BTreeSet::new() }
+    if change.key.is::<Event>() {
+        controller_core::still(&change.key, view)
+    } else {
+        BTreeSet::new()
+    }
 }
 
 fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, Pod, PodCondition,
 };
@@ -16,7 +17,7 @@ use super::{
     node::{is_execute, is_unknown, node_taints},
     roster,
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods, storage::volume::is_folder};
+use crate::storage::volume::is_folder;
 
 const NAME: &str = "taint-eviction-controller";
 

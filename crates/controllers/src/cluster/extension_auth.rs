@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use controller_core::batch::Batch;
 use k8s_openapi::{
     api::{
         core::v1::{ConfigMap, Namespace},
@@ -14,7 +15,6 @@ use model::Key;
 use state::{Command, View};
 
 use super::rbac;
-use crate::batch::Batch;
 
 const NAMESPACE: &str = "kube-system";
 const CONFIG_MAP: &str = "extension-apiserver-authentication";

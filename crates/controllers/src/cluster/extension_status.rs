@@ -3,6 +3,7 @@
 //! `server::leader_tasks::aggregation` asks an extension server for its discovery document when
 //! State shows no [`obstacle`], and proposes the [`commands`] for the result.
 
+use controller_core::batch::Batch;
 use k8s_openapi::{
     api::{core::v1::Service, discovery::v1::EndpointSlice},
     kube_aggregator::pkg::apis::apiregistration::v1::{APIService, APIServiceCondition},
@@ -10,8 +11,6 @@ use k8s_openapi::{
 use kinds::{API_AVAILABLE, ExtensionServer};
 use model::{Key, Timestamp};
 use state::{Command, View};
-
-use crate::batch::Batch;
 
 /// The label of an EndpointSlice that names its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";

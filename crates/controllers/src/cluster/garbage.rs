@@ -10,12 +10,11 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, size};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use model::{GroupKind, Key, Object};
 use serde_json::Value;
 use state::{Change, Command, Expect, Op, Part, View};
-
-use crate::{Controller, Inputs, ReconcileResult, size};
 
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";

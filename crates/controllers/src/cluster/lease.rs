@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::{
         coordination::v1::{Lease, LeaseSpec},
@@ -18,7 +19,6 @@ use model::{GroupKind, Key, NodeName, Object, Timestamp};
 use state::{Change, View};
 
 use super::node;
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The namespace of the nodes' Leases.
 const NAMESPACE: &str = "kube-node-lease";
@@ -39,9 +39,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let namespace = || change.key.is::<Namespace>() && change.key.name == NAMESPACE;
     let lease = || change.key.is::<Lease>() && change.key.namespace == NAMESPACE;
     match () {
-        () if change.key.is::<Node>() => crate::still(&change.key, view),
-        () if lease() => crate::still(&Key::of::<Node>("", &change.key.name), view),
-        () if namespace() && crate::is_new(change) => all(view),
+        () if change.key.is::<Node>() => controller_core::still(&change.key, view),
+        () if lease() => controller_core::still(&Key::of::<Node>("", &change.key.name), view),
+        () if namespace() && controller_core::is_new(change) => all(view),
         () => BTreeSet::new(),
     }
 }

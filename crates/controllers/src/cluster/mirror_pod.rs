@@ -7,6 +7,10 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{
+    batch::{Batch, controlled_by, object},
+    pods,
+};
 use k8s_openapi::{
     api::core::v1::{
         Container, ContainerState, ContainerStateRunning, ContainerStatus, Namespace, Node, Pod,
@@ -19,10 +23,6 @@ use model::{Key, Object, Timestamp};
 use state::{Command, Expect, Op, Part as ObjectPart, View, has_agent};
 
 use super::server_node::server_of;
-use crate::{
-    batch::{Batch, controlled_by, object},
-    pods,
-};
 
 /// The priority that Kubernetes gives to pods without which a node does not work.
 const PRIORITY: (&str, i32) = ("system-node-critical", 2_000_001_000);

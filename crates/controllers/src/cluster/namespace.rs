@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::core::v1::{
         ConfigMap, Namespace, NamespaceCondition, NamespaceStatus, Pod, ServiceAccount,
@@ -10,8 +11,6 @@ use k8s_openapi::{
 };
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Namespaces that exist in every cluster.
 const BUILT_IN: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];

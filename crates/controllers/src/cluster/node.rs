@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
 use k8s_openapi::{
     api::core::v1::{Node, NodeCondition, Pod, PodCondition, Taint},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
@@ -17,7 +18,7 @@ use super::{
     agent_reports::is_extended,
     server_node::{ROLE, server_of},
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods, survivors};
+use crate::survivors;
 
 pub(crate) const NAME: &str = "node-controller";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
@@ -71,7 +72,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         Some((status_of(node, "Ready").map(str::to_owned), held))
     };
     if judged(&change.old) == judged(&change.new) {
-        crate::still(&change.key, view)
+        controller_core::still(&change.key, view)
     } else {
         all(view)
     }

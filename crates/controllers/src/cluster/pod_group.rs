@@ -3,11 +3,10 @@
 //! A pod names its group by a label, and the group is an object of the custom kind PodGroup, both
 //! as in the plugins of Kubernetes' scheduler (ADR 0051).
 
+use controller_core::pods;
 use k8s_openapi::api::core::v1::Pod;
 use model::{GroupKind, Key, Object};
 use state::View;
-
-use crate::pods;
 
 /// The label by which a pod names its group.
 const LABEL: &str = "scheduling.x-k8s.io/pod-group";

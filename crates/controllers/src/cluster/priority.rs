@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::scheduling::v1::PriorityClass, apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kinds::SYSTEM_PRIORITY_CLASSES;
 use model::Key;
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// Creates the system's PriorityClasses.
 pub(crate) const CONTROLLER: Controller =

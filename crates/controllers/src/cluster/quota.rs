@@ -6,12 +6,11 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kinds::usage::{self, Amounts};
 use model::{GroupKind, Key, Object};
 use state::{Change, Command, Expect, Op, Part, View};
-
-use crate::{Controller, Inputs, ReconcileResult};
 
 /// Maintains the status of every ResourceQuota.
 pub(crate) const CONTROLLER: Controller =

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::rbac::v1::{
         AggregationRule, ClusterRole, ClusterRoleBinding, PolicyRule, RoleRef, Subject,
@@ -14,8 +15,6 @@ use k8s_openapi::{
 };
 use model::{Key, Object};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";

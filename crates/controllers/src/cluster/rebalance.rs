@@ -3,6 +3,7 @@
 //! The scheduler never moves a pod, so a node that joins later stays empty until new pods are
 //! created. `mainstay rebalance` asks for the moves, and evicts the pods that may move.
 
+use controller_core::pods;
 use k8s_openapi::api::{
     apps::v1::{ReplicaSet, StatefulSet},
     core::v1::{Pod, ReplicationController},
@@ -11,7 +12,7 @@ use model::{GroupKind, Key, NodeName, Object, Timestamp};
 use scheduler::{Budget, Cluster};
 use state::View;
 
-use crate::{pods, workloads::disruption};
+use crate::workloads::disruption;
 
 /// The pods to move, and the pods that stay although another node would be better.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

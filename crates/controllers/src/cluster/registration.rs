@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
@@ -12,8 +13,6 @@ use k8s_openapi::{
 };
 use model::{GroupKind, Key, Timestamp};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 

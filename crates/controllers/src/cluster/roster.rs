@@ -9,6 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use controller_core::{Contact, Witnesses};
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, pods::FENCED_SECONDS};
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
@@ -22,7 +24,7 @@ use model::{
 };
 use state::{Change, Expect, Op, Part, View};
 
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods::FENCED_SECONDS, survivors};
+use crate::survivors;
 
 const NAMESPACE: &str = "kube-system";
 
@@ -44,26 +46,6 @@ pub(crate) const CONTROLLER: Controller =
     Controller { name: "roster-controller", affected, all, reconcile };
 
 type Members = BTreeSet<NodeName>;
-
-/// What the leader knows of witnesses beyond State.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Witnesses {
-    /// The contact with each node that has had one.
-    pub contacts: BTreeMap<NodeName, Contact>,
-    /// Whether every server, and so every later leader, obeys rosters.
-    pub may_publish: bool,
-}
-
-/// The last unbroken contact of the leader with a node, by the leader's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Contact {
-    /// A time at which the contact had begun.
-    pub since: Timestamp,
-    /// A time at or after which the node has last heard the leader.
-    pub last: Timestamp,
-    /// The roster on the node's disk, and the time of its first acknowledgement.
-    pub roster: Option<(Revision, Timestamp)>,
-}
 
 /// The serial of the newest roster.
 pub fn newest_serial(view: &View) -> Option<Revision> {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, Note, ReconcileResult, batch::Batch, pods};
+use delivery::order;
 use k8s_openapi::api::{
     core::v1::{
         Namespace, Node, NodeStatus, PersistentVolume, PersistentVolumeClaim, Pod, PodCondition,
@@ -13,10 +15,7 @@ use scheduler::{Cluster, Preemption, Room, Why, may_preempt};
 use state::{Change, Command, View};
 
 use super::{eviction, pod_group};
-use crate::{
-    Controller, Inputs, Note, ReconcileResult, batch::Batch, order, pods, survivors,
-    workloads::disruption,
-};
+use crate::{survivors, workloads::disruption};
 
 pub(crate) const NAME: &str = "default-scheduler";
 /// The reason in the condition of a pod that no node has room for.
@@ -123,7 +122,13 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
             continue;
         }
         if let Some(why) = order::hold(view, object) {
-            explain(object, pod, Wait::new(crate::condition::WAITING, why), inputs.now, &mut plan);
+            explain(
+                object,
+                pod,
+                Wait::new(controller_core::condition::WAITING, why),
+                inputs.now,
+                &mut plan,
+            );
             continue;
         }
         // A changed pod of a StatefulSet must not run beside the pod that it replaces. On the same

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use controller_core::batch::{Batch, object};
 use k8s_openapi::{
     api::core::v1::{
         DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeSpec,
@@ -15,8 +16,6 @@ use k8s_openapi::{
 };
 use model::{Key, Labels, NodeName, Object, Timestamp};
 use state::{Command, Expect, NO_AGENT, Op, Part, View, has_agent};
-
-use crate::batch::{Batch, object};
 
 /// The label of nodes that run a server.
 pub(super) const ROLE: &str = "node-role.kubernetes.io/control-plane";

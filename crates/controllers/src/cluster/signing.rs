@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     ByteString,
     api::certificates::v1::{
@@ -18,8 +19,6 @@ use k8s_openapi::{
 use kinds::Holder;
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, Command, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The signer for clients of the API.
 const CLIENT: &str = "kubernetes.io/kube-apiserver-client";
@@ -213,7 +212,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     match key.is::<CertificateSigningRequest>() || key.is::<PodCertificateRequest>() {
-        true => crate::still(key, view),
+        true => controller_core::still(key, view),
         false => BTreeSet::new(),
     }
 }

@@ -3,12 +3,11 @@
 //! A node reports its static pods, which it runs from files. Each gets a mirror pod in the API, for
 //! display only: changes of a mirror pod do not reach the node, and a deleted one is created again.
 
+use controller_core::references::used_by;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kinds::MIRROR;
 use model::{NodeName, Object};
 use state::{Command, Expect, Op, Part, View};
-
-use super::assign::used_by;
 
 /// The annotation with the hash of a static pod's manifest.
 const HASH: &str = "kubernetes.io/config.hash";

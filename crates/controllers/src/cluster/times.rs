@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 
 use admission::TIMES;
+use controller_core::{Controller, Inputs, ReconcileResult, Timing, batch::Batch};
 use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use model::Key;
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, Timing, batch::Batch};
 
 /// Maintains the ConfigMap with the time, and reverts changes to it.
 pub(crate) const CONTROLLER: Controller =

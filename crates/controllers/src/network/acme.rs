@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::batch::Batch;
 use k8s_openapi::{
     ByteString,
     api::{
@@ -24,8 +25,6 @@ use model::{GroupKind, Key, Object, Timestamp};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use state::{Command, View};
-
-use crate::batch::Batch;
 
 const NAME: &str = "acme";
 

@@ -5,6 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     Metadata, Resource,
     api::{
@@ -20,7 +21,7 @@ use model::{Key, Labels, Object};
 use serde::{Serialize, de::DeserializeOwned};
 use state::{Change, View};
 
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, workloads::owners};
+use crate::workloads::owners;
 
 const NAMESPACE: &str = "default";
 const NAME: &str = "kubernetes";
@@ -43,7 +44,8 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let of = &change.key;
     let ours = of.is::<Service>() || of.is::<Endpoints>() || of.is::<EndpointSlice>();
     let named = ours && of.namespace == NAMESPACE && of.name == NAME;
-    let is_new_namespace = of.is::<Namespace>() && of.name == NAMESPACE && crate::is_new(change);
+    let is_new_namespace =
+        of.is::<Namespace>() && of.name == NAMESPACE && controller_core::is_new(change);
     if named || is_new_namespace { all(view) } else { BTreeSet::new() }
 }
 

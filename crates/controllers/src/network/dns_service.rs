@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
@@ -13,8 +14,6 @@ use kinds::{Commit, DNS_SERVICE, DNS_SERVICE_LABEL, Strictness};
 use model::{Cidr, Key, Object};
 use serde_json::{Value, json};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The name of the EndpointSlice; those of other controllers end in a hash.
 const SLICE: &str = "kube-dns-nodes";

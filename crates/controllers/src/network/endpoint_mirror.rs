@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, ReconcileResult};
 use k8s_openapi::api::{
     core::v1::{EndpointAddress, EndpointSubset, Endpoints, Service},
     discovery::v1::{Endpoint, EndpointConditions, EndpointSlice},
@@ -12,7 +13,7 @@ use model::{GroupKind, Key, Labels, Object};
 use state::{Change, View};
 
 use super::slices::{Annotations, MANAGER_LABEL, Port, SERVICE_LABEL, Slices};
-use crate::{Controller, Inputs, ReconcileResult, workloads::owners};
+use crate::workloads::owners;
 
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// The label that excludes Endpoints from the copies.
@@ -39,7 +40,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     if key.is::<Endpoints>() || key.is::<Service>() {
-        return crate::still(&Key::of::<Endpoints>(&key.namespace, &key.name), view);
+        return controller_core::still(&Key::of::<Endpoints>(&key.namespace, &key.name), view);
     }
     if !key.is::<EndpointSlice>() {
         return BTreeSet::new();

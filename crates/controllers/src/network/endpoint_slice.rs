@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, ReconcileResult, pods};
 use k8s_openapi::{
     api::{
         core::v1::{Namespace, Node, ObjectReference, Pod, Service, ServicePort, ServiceSpec},
@@ -16,7 +17,7 @@ use scheduler::ZONE_LABEL;
 use state::{Change, View};
 
 use super::slices::{self, Port, SERVICE_LABEL, Slices};
-use crate::{Controller, Inputs, ReconcileResult, pods, workloads::owners};
+use crate::workloads::owners;
 
 const NAME: &str = "endpointslice-controller";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
@@ -32,9 +33,9 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let versions = || [&change.old, &change.new].into_iter().flatten();
     if change.key.is::<Service>() {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
-    if change.key.is::<Namespace>() && crate::is_new(change) {
+    if change.key.is::<Namespace>() && controller_core::is_new(change) {
         let kind = GroupKind::of::<Service>();
         return view.of_kind(&kind, Some(&change.key.name)).map(|o| o.key().clone()).collect();
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::{
         core::v1::{
@@ -19,7 +20,7 @@ use super::{
     endpoint_slice::{EndpointGroups, HEADLESS_LABEL, families, selector, services_of_pod, wanted},
     slices::Port,
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, workloads::owners};
+use crate::workloads::owners;
 
 /// Most addresses of one Endpoints object, as in Kubernetes: each change writes the whole object.
 const ADDRESSES_MAX: usize = 1000;
@@ -46,7 +47,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if key.is::<Service>() || key.is::<Endpoints>() {
         return [service(key)].into();
     }
-    if key.is::<Namespace>() && crate::is_new(change) {
+    if key.is::<Namespace>() && controller_core::is_new(change) {
         let kind = GroupKind::of::<Service>();
         return view.of_kind(&kind, Some(&key.name)).map(|o| o.key().clone()).collect();
     }

@@ -11,6 +11,7 @@ use std::{
     net::IpAddr,
 };
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, condition};
 use k8s_openapi::{
     api::{
         core::v1::{Namespace, Node, Service},
@@ -23,7 +24,6 @@ use model::{Cidr, Key, Object, Timestamp};
 use state::{Change, View};
 
 use super::{gateway_address, reserved};
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition};
 
 const NAME: &str = "external-ip-controller";
 /// The condition with the addresses that take effect, and the reasons for the others.

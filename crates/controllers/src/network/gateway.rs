@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::core::v1::{Namespace, Node, Secret, Service};
 use kinds::networking::gateway::{
     GATEWAY_CONTROLLER, Gateway, GatewayClass, Gateways, GrpcRoute, HttpRoute, ReferenceGrant,
@@ -21,7 +22,6 @@ use super::{
     ingress::address,
     load_balancer, reserved,
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The name of the class.
 const CLASS: &str = "mainstay";

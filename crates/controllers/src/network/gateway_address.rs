@@ -9,11 +9,10 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
+use controller_core::Pool;
 use kinds::networking::gateway::{ADDRESS_TAKEN, Fault, Gateway, GatewayState, Gateways};
 use model::{Key, Object, fnv1a};
 use state::{Change, View};
-
-use super::pool::Pool;
 
 /// The dedicated address of a Gateway, or the reason why it has none although it needs one.
 pub(super) type Assignment = Result<Ipv4Addr, Fault>;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, still};
 use k8s_openapi::api::{
     core::v1::{Node, Secret},
     networking::v1::{
@@ -13,8 +14,6 @@ use k8s_openapi::api::{
 use kinds::{INGRESS_CONDITION, TlsFault, is_own_ingress, tls_hosts, tls_secret, validity};
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, still};
 
 /// Most addresses in the status of an Ingress: the whole status is written at each change, and a
 /// client tries only a few addresses.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::networking::v1::{IngressClass, IngressClassSpec},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
@@ -9,8 +10,6 @@ use k8s_openapi::{
 use kinds::{DEFAULT_CLASS_ANNOTATION, INGRESS_CONTROLLER};
 use model::Key;
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const NAME: &str = "mainstay";
 

@@ -11,6 +11,7 @@ use std::{
     net::IpAddr,
 };
 
+use controller_core::{Controller, Inputs, Pool, ReconcileResult, batch::Batch, condition};
 use k8s_openapi::{
     api::{
         core::v1::{LoadBalancerIngress, Node, Service, ServiceSpec},
@@ -22,13 +23,7 @@ use kinds::{ip_family, requested_addresses};
 use model::{Key, Object, Problem, Timestamp, fnv1a};
 use state::{Change, DesiredObject, View};
 
-use super::{
-    endpoint_slice, gateway_address,
-    pool::Pool,
-    reserved::{self, SSH},
-    slices::SERVICE_LABEL,
-};
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition};
+use super::{endpoint_slice, gateway_address, reserved, reserved::SSH, slices::SERVICE_LABEL};
 
 const NAME: &str = "service-controller";
 /// The condition with the reason why a Service has no address.

@@ -18,7 +18,6 @@ mod gateway_status;
 pub(super) mod ingress;
 pub(super) mod ingress_class;
 pub(super) mod load_balancer;
-pub(super) mod pool;
 mod reserved;
 pub(super) mod service_range;
 pub(super) mod slices;

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{
     api::networking::v1::{ServiceCIDR, ServiceCIDRSpec, ServiceCIDRStatus},
     apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta},
 };
 use model::Key;
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const NAME: &str = "kubernetes";
 

@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use controller_core::batch::{Batch, controlled_by, fresh_name};
 use k8s_openapi::{
     api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use model::{Key, Labels, Object};
 use state::View;
-
-use crate::batch::{Batch, controlled_by, fresh_name};
 
 /// Most endpoints of one slice, the default of Kubernetes.
 const ENDPOINTS_MAX: usize = 100;

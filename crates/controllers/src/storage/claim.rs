@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
 use k8s_openapi::{
     api::{
         core::v1::{
@@ -30,7 +31,6 @@ use scheduler::{
 use state::{Change, NewEvent, View};
 
 use super::{add_finalizer, annotate, drop_finalizer, volume};
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
 
 const NAME: &str = "persistentvolume-controller";
 /// The finalizer that keeps a claim while a pod uses it.
@@ -50,12 +50,12 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let versions = || [&change.old, &change.new].into_iter().flatten();
     if change.key.is::<PersistentVolumeClaim>() {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
     if change.key.is::<Pod>() {
         let specs = versions().filter_map(|o| o.view::<Pod>()?.spec.as_ref());
         let named = specs.flat_map(|spec| claims(&change.key, spec));
-        return named.flat_map(|claim| crate::still(&claim.key, view)).collect();
+        return named.flat_map(|claim| controller_core::still(&claim.key, view)).collect();
     }
     if change.key.is::<PersistentVolume>() {
         let spec = |o: &Object| o.view::<PersistentVolume>()?.spec.clone();
@@ -63,7 +63,8 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         let kept = kept.filter_map(|kept| {
             Some(Key::of::<PersistentVolumeClaim>(&kept.namespace?, &kept.name?))
         });
-        let mut found: BTreeSet<Key> = kept.flat_map(|key| crate::still(&key, view)).collect();
+        let mut found: BTreeSet<Key> =
+            kept.flat_map(|key| controller_core::still(&key, view)).collect();
         found.extend(waiting(view));
         return found;
     }
@@ -85,7 +86,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 fn claims_on<'a>(view: &'a View, node: &'a Object) -> impl Iterator<Item = Key> + 'a {
     let volumes = view.list::<PersistentVolume>(None).map(|(_, volume)| volume);
     let here = volumes.filter(|volume| volume::is_folder(volume) && reaches(volume, node));
-    here.filter_map(claim_of).flat_map(|key| crate::still(&key, view))
+    here.filter_map(claim_of).flat_map(|key| controller_core::still(&key, view))
 }
 
 /// The claims whose data are missing from a node.
@@ -93,7 +94,8 @@ fn lost_on<'a>(view: &'a View, node: &'a str) -> impl Iterator<Item = Key> + 'a 
     let lost = view.list::<PersistentVolume>(None).filter(move |(object, _)| {
         object.annotation(VOLUME_NODE) == Some(node) && claim_data::missing(view, object).is_some()
     });
-    lost.filter_map(|(_, volume)| claim_of(volume)).flat_map(|key| crate::still(&key, view))
+    lost.filter_map(|(_, volume)| claim_of(volume))
+        .flat_map(|key| controller_core::still(&key, view))
 }
 
 /// Whether a change is that of a commit which gives claims their volumes back.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::{api::storage::v1::StorageClass, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use model::{Key, LOCAL_DRIVER};
 use scheduler::volumes::DEFAULT_CLASS;
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 /// The name of the StorageClass.
 const LOCAL: &str = "local";

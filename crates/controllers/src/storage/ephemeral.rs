@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{
+    Controller, Inputs, ReconcileResult,
+    batch::{Batch, controlled_by},
+    pods,
+};
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
@@ -9,12 +14,6 @@ use k8s_openapi::{
 use model::{GroupKind, Key, Object};
 use scheduler::volumes::claims;
 use state::{Change, View};
-
-use crate::{
-    Controller, Inputs, ReconcileResult,
-    batch::{Batch, controlled_by},
-    pods,
-};
 
 /// Creates the claims of pods whose volumes have a claim template.
 pub(crate) const CONTROLLER: Controller =
@@ -32,7 +31,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<Pod>() && change.new.as_ref().is_some_and(has_templates) {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
     let gone = change
         .old
@@ -40,7 +39,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
         .filter(|old| change.new.is_none() && old.key().is::<PersistentVolumeClaim>());
     let pod = gone.and_then(Object::controller).filter(|owner| owner.kind.is::<Pod>());
     let pod = pod.map(|owner| Key::of::<Pod>(&change.key.namespace, &owner.name));
-    pod.into_iter().flat_map(|key| crate::still(&key, view)).collect()
+    pod.into_iter().flat_map(|key| controller_core::still(&key, view)).collect()
 }
 
 fn reconcile(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {

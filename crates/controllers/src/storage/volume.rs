@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
 use k8s_openapi::api::core::v1::{
     Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus,
 };
@@ -13,7 +14,6 @@ use scheduler::{
 use state::{Change, View};
 
 use super::{add_finalizer, annotate, drop_finalizer};
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch};
 
 const NAME: &str = "persistentvolume-controller";
 /// The finalizer of a volume that a claim uses.
@@ -32,7 +32,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<PersistentVolume>() {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
     if change.key.is::<PersistentVolumeClaim>() {
         let claims = [&change.old, &change.new].into_iter().flatten();
@@ -40,7 +40,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
             claim.view::<PersistentVolumeClaim>()?.spec.as_ref()?.volume_name.as_deref()
         });
         let volumes = names.map(|name| Key::of::<PersistentVolume>("", name));
-        return volumes.flat_map(|key| crate::still(&key, view)).collect();
+        return volumes.flat_map(|key| controller_core::still(&key, view)).collect();
     }
     if change.key.is::<Node>() {
         let node = change.new.as_ref().and_then(Object::view::<Node>);

@@ -1,9 +1,9 @@
+use delivery::commit_policy::judge;
 use model::{CommitId, Key, Object};
 use serde_json::{Value, json};
 use state::{DesiredObject, MAIN_SOURCE, Origin};
 
 use super::world::{World, admitted, pod};
-use crate::delivery::commit_policy::judge;
 
 fn wanted(objects: &[Value]) -> Vec<DesiredObject> {
     let desired = |(at, value): (usize, &Value)| DesiredObject {

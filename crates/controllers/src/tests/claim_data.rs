@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use delivery::storage::{restoration, restoration::History};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use model::{CommitId, Key, VOLUME_DELETED_BY};
 use serde_json::{Value, json};
@@ -12,7 +13,6 @@ use super::{
     storage::{claim, hold, on, phase, state, user, volume},
     world::World,
 };
-use crate::storage::restoration::{self, History};
 
 /// Commits whose ids repeat one digit: the digit, those of the parents, and the message.
 struct Commits(Vec<(char, &'static str, String)>);
@@ -61,7 +61,7 @@ fn push(world: &mut World, digit: char, objects: &[Value], history: &Commits) {
 }
 
 fn waits_for(world: &World, pod: &str) -> String {
-    let condition = crate::pods::condition(world.get::<Pod>(pod), "PodScheduled");
+    let condition = controller_core::pods::condition(world.get::<Pod>(pod), "PodScheduled");
     condition.and_then(|condition| condition.message.clone()).unwrap()
 }
 

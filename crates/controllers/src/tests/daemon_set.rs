@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use controller_core::pods;
 use k8s_openapi::api::{
     apps::v1::{ControllerRevision, DaemonSet},
     core::v1::{Node, Pod, PodStatus},
@@ -10,7 +11,6 @@ use proptest::{prelude::*, test_runner::Config};
 use serde_json::{Value, json};
 
 use super::world::{World, deployment};
-use crate::pods;
 
 fn daemon(image: &str, strategy: Value) -> Value {
     let mut value = deployment("log", 1, image, json!({ "updateStrategy": strategy }));

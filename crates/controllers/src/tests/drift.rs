@@ -1,12 +1,11 @@
 //! Drift: objects that are created again after a loss, and objects that are not.
 
+use delivery::drift::{gone, note, put_back};
 use k8s_openapi::api::core::v1::Namespace;
 use model::Key;
 use serde_json::json;
 use state::{Command, MAIN_SOURCE, Op};
 use testutil::Cluster;
-
-use crate::delivery::drift::{gone, note, put_back};
 
 fn key(text: &str) -> Key {
     Key::parse(text).unwrap()

@@ -1,5 +1,6 @@
 //! Which rollout fails, and whether it is rolled back.
 
+use delivery::{failure, rollback};
 use kinds::{CommitState, RolloutState};
 use model::CommitName;
 use serde_json::{Value, json};
@@ -9,7 +10,6 @@ use super::{
     guest::id,
     world::{World, deployment},
 };
-use crate::delivery::{failure, rollback};
 
 fn app(name: &str, image: &str) -> Value {
     deployment(name, 1, image, json!({}))

@@ -9,7 +9,7 @@ use super::{
     forecast::{check, desired},
     world::{World, deployment, pod},
 };
-use crate::{delivery::vet, forecast};
+use crate::{forecast, preview::vet};
 
 fn world(nodes: &[&str]) -> World {
     let mut world = World::new();

@@ -1,3 +1,4 @@
+use delivery::{candidate::Candidate, freeze, intake, source_order};
 use expect_test::expect;
 use kinds::CommitState;
 use model::{CommitName, Timestamp};
@@ -11,7 +12,6 @@ use super::{
     },
     world::World,
 };
-use crate::delivery::{candidate::Candidate, freeze, intake, source_order};
 
 /// The other manifests of the main source: a GitSource and namespaces.
 const SOURCES: &str = "apiVersion: mainstay.io/v1\nkind: GitSource\nmetadata: {name: team}\n\

@@ -1,12 +1,13 @@
 //! Tests the status of Gateways and their routes, and which nodes get the objects that they name.
 
+use controller_core::Pool;
 use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
 use kinds::networking::gateway::{Gateway, GatewayClass, HttpRoute};
 use model::{Key, NodeName};
 use serde_json::{Value, json};
 
 use super::{ingress::node, world::World};
-use crate::{Pool, cluster::assign::objects_for};
+use crate::cluster::assign::objects_for;
 
 fn object(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
     json!({

@@ -1,5 +1,9 @@
 use std::collections::BTreeSet;
 
+use delivery::{
+    candidate::{Candidate, Facts},
+    intake, rollback, source_order, unpushed,
+};
 use expect_test::{Expect, expect};
 use kinds::{Commit, CommitSpec, CommitState, GitSource, GitSourceSpec, RevertState};
 use model::{CommitId, CommitName, GroupKind, Key, Object};
@@ -8,10 +12,6 @@ use serde_json::json;
 use state::{Command, Expect as Expects, MAIN_SOURCE, Op, OutboxItem, Outcome, Part};
 
 use super::world::World;
-use crate::delivery::{
-    candidate::{Candidate, Facts},
-    intake, rollback, source_order, unpushed,
-};
 
 pub(super) const MAP: &str =
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: m, namespace: team}\n";

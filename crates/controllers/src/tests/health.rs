@@ -1,12 +1,12 @@
 //! Since when a workload counts as unavailable, with the real controllers.
 
+use controller_core::pods;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kinds::CommitState;
 use model::Timestamp;
 use serde_json::{Value, json};
 
 use super::world::{World, deployment, pod};
-use crate::pods;
 
 const KINDS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"];
 

@@ -1,9 +1,10 @@
+use controller_core::Pool;
 use expect_test::{Expect, expect};
 use k8s_openapi::api::core::v1::{Event, Node, Service};
 use serde_json::{Value, json};
 
 use super::world::World;
-use crate::{Pool, WorkQueue};
+use crate::WorkQueue;
 
 /// Checks the addresses of each Service, or the reason why it has none.
 fn check(world: &World, expect: Expect) {

@@ -32,7 +32,7 @@ fn ready(world: &World, node: &str) -> String {
 }
 
 fn ready_pods(world: &World) -> usize {
-    world.all::<Pod>().iter().filter(|(_, p)| crate::pods::is_ready(p)).count()
+    world.all::<Pod>().iter().filter(|(_, p)| controller_core::pods::is_ready(p)).count()
 }
 
 /// A silent node gets taints, loses its pods after 300 seconds, and comes back.
@@ -198,7 +198,8 @@ fn a_users_taint_evicts_what_does_not_tolerate_it() {
     // Reports of the node do not remove the reason of the eviction.
     let key = model::Key::of::<Pod>("default", "plain");
     world.report(&key, true);
-    let why = crate::pods::condition(world.get::<Pod>("plain"), "DisruptionTarget").cloned();
+    let why =
+        controller_core::pods::condition(world.get::<Pod>("plain"), "DisruptionTarget").cloned();
     assert_eq!(why.unwrap().reason.as_deref(), Some("DeletionByTaintManager"));
     world.live(60);
     world.settle();

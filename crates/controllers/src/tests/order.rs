@@ -147,7 +147,7 @@ fn a_stale_status_is_not_healthy() {
     world.commit('b', vec![deployment("db", 1, "x:2", json!({})), after("web", "x:2", "db")], None);
     // The Deployment's controller has not run yet, so the status is that of the old version.
     let web = world.view().object(&Key::of::<Deployment>("default", "web")).unwrap();
-    let why = crate::order::hold(world.view(), web);
+    let why = delivery::order::hold(world.view(), web);
     assert_eq!(why.as_deref(), Some("waits for Deployment default/db"));
 }
 

@@ -54,7 +54,8 @@ fn nodes(world: &World) -> Vec<Option<String>> {
 /// The reasons why pods wait, each once.
 fn why(world: &World) -> String {
     let reason = |(_, pod): &(&Object, &Pod)| {
-        let scheduled = crate::pods::condition(pod, "PodScheduled").filter(|c| c.status == "False");
+        let scheduled =
+            controller_core::pods::condition(pod, "PodScheduled").filter(|c| c.status == "False");
         scheduled.and_then(|c| c.message.clone())
     };
     let mut reasons: Vec<String> = world.all::<Pod>().iter().filter_map(reason).collect();

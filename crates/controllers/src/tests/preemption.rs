@@ -1,11 +1,11 @@
 //! Preemption: pods of higher priority for which no node has room.
 
+use controller_core::pods::{condition, node};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use model::Key;
 use serde_json::{Value, json};
 
 use super::world::{World, deployment, pod};
-use crate::pods::{condition, node};
 
 fn with_priority(name: &str, cpu: &str, priority: i32) -> Value {
     pod(name, cpu, json!({ "priority": priority }))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use controller_core::pods;
 use k8s_openapi::api::{
     apps::v1::ReplicaSet,
     core::v1::{Node, Pod},
@@ -15,7 +16,7 @@ use super::{
     assign::Agent,
     world::{World, deployment},
 };
-use crate::{pods, workloads::rollout::Limits};
+use crate::workloads::rollout::Limits;
 
 /// An event in a cluster.
 #[derive(Clone, Debug)]

@@ -17,7 +17,7 @@ fn pods_are_bound_and_told_so() {
     world.settle();
     assert_eq!(node_of(&world, "one").as_deref(), Some("a"));
     assert_eq!(world.messages("Scheduled"), ["Successfully assigned default/one to a"]);
-    let bound = crate::pods::condition(world.get::<Pod>("one"), "PodScheduled").cloned();
+    let bound = controller_core::pods::condition(world.get::<Pod>("one"), "PodScheduled").cloned();
     assert_eq!(bound.unwrap().status, "True");
 }
 
@@ -33,7 +33,8 @@ fn a_pod_waits_with_a_reason_until_there_is_room() {
     world.settle();
     let why = "0/2 nodes are available: 2 Insufficient cpu.";
     assert_eq!(world.messages("FailedScheduling"), [why]);
-    let condition = crate::pods::condition(world.get::<Pod>("second"), "PodScheduled").cloned();
+    let condition =
+        controller_core::pods::condition(world.get::<Pod>("second"), "PodScheduled").cloned();
     assert_eq!(condition.unwrap().message.as_deref(), Some(why));
     assert_eq!(world.full_pass(), Vec::<String>::new());
     world.delete::<Pod>("default", "first");
@@ -79,7 +80,7 @@ fn gates_and_other_schedulers_are_respected() {
     assert_eq!((node_of(&world, "gated"), node_of(&world, "foreign")), (None, None));
     assert!(world.messages("FailedScheduling").is_empty());
     let scheduled = |world: &World| {
-        crate::pods::condition(world.get("gated"), "PodScheduled").cloned().unwrap()
+        controller_core::pods::condition(world.get("gated"), "PodScheduled").cloned().unwrap()
     };
     assert_eq!(scheduled(&world).reason.as_deref(), Some("SchedulingGated"));
     world.edit::<Pod>("gated", |pod| pod["spec"]["schedulingGates"] = json!([]));

@@ -154,7 +154,7 @@ fn a_silent_server_is_not_ready() {
 fn parts(world: &World) -> Vec<String> {
     let pods = world.view().list::<Pod>(Some("kube-system"));
     let line = |(object, pod): (&Object, &Pod)| {
-        format!("{} {}", object.key().name, crate::pods::is_ready(pod))
+        format!("{} {}", object.key().name, controller_core::pods::is_ready(pod))
     };
     pods.map(line).collect()
 }

@@ -1,5 +1,7 @@
 //! StatefulSets: stable names, numbers and volumes, one pod for each number, in order.
 
+use controller_core::pods;
+use delivery::{side_effects, unpushed};
 use expect_test::expect;
 use k8s_openapi::api::{
     apps::v1::{ControllerRevision, StatefulSet},
@@ -14,11 +16,7 @@ use super::{
     guest::{problems, saying, take},
     world::{World, deployment, pod},
 };
-use crate::{
-    delivery::{side_effects, unpushed},
-    pods,
-    workloads::autoscaler,
-};
+use crate::workloads::autoscaler;
 
 fn set(replicas: i32, image: &str, spec: Value) -> Value {
     let mut value = deployment("db", replicas, image, json!({ "serviceName": "db" }));

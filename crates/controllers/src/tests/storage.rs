@@ -255,7 +255,9 @@ fn a_pod_waits_with_the_reason_of_its_claim() {
     world.settle();
     let waits = |world: &World| {
         let pod = world.get::<Pod>("one");
-        crate::pods::condition(pod, "PodScheduled").and_then(|c| c.message.clone()).unwrap()
+        controller_core::pods::condition(pod, "PodScheduled")
+            .and_then(|c| c.message.clone())
+            .unwrap()
     };
     let text = "0/1 nodes are available: persistentvolumeclaim \"data\" not found.";
     assert_eq!(waits(&world), text);

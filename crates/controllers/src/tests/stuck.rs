@@ -1,5 +1,6 @@
 //! Whether pods can still come up: by restarts, pulls and missing objects.
 
+use delivery::hopeless::{Outlook, outlook};
 use k8s_openapi::api::core::v1::{Event, PodStatus};
 use kinds::Commit;
 use model::{CommitId, Key};
@@ -7,7 +8,6 @@ use serde_json::{Value, json};
 use state::{Command, NewEvent, Op};
 
 use super::world::{World, deployment, pod};
-use crate::delivery::hopeless::{Outlook, outlook};
 
 fn container(state: Value, restarts: i32) -> PodStatus {
     let ended = json!({ "terminated": { "exitCode": 1 } });

@@ -1,6 +1,7 @@
 //! Survivors: pods of a lost cluster that still run. Those that fit are kept, all others are
 //! replaced, and no pod runs twice.
 
+use controller_core::survivors::Survivors;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use model::{
     Key, NodeName, Object, Revision, Timestamp,
@@ -11,8 +12,8 @@ use serde_json::{Value, json};
 use super::world::{World, deployment, pod};
 use crate::{
     WorkQueue,
-    delivery::recall::PreviousCluster,
-    survivors::{Next, NodeRejoin, Patience, SettledView, Survivors},
+    recall::PreviousCluster,
+    survivors::{Next, NodeRejoin, Patience, SettledView},
 };
 
 pub(super) fn nodes(mut world: World) -> World {

@@ -3,6 +3,11 @@ use std::{
     sync::Arc,
 };
 
+use delivery::{
+    candidate::{Candidate, Facts},
+    intake, source_order, units,
+    units::{Folder, Tip, TipOutcome, UnitPlan},
+};
 use expect_test::{Expect, expect};
 use kinds::{CommitSpec, GitSource, GitSourceSpec};
 use model::{CommitId, GroupKind, Key, Problem};
@@ -11,11 +16,6 @@ use serde_json::{Value, json};
 use state::{Command, Outcome};
 
 use super::world::World;
-use crate::delivery::{
-    candidate::{Candidate, Facts},
-    intake, source_order,
-    units::{self, Folder, Tip, TipOutcome, UnitPlan},
-};
 
 const URL: &str = "https://example.org/team.git";
 

@@ -1,14 +1,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Inputs, Pool, Timing, survivors::Survivors};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use model::{RequestId, Timestamp};
 use serde_json::json;
 use state::{ClusterConfig, Command, Entry, HISTORY_MAX, State};
 
 use super::world::{World, deployment};
-use crate::{
-    Inputs, Pool, Timing, WorkQueue, survivors::Survivors, work_queue::ROUND_COMMANDS_MAX,
-};
+use crate::{WorkQueue, work_queue::ROUND_COMMANDS_MAX};
 
 /// The agenda of a new leader plans every object once, then only those that changed or are due.
 #[test]

@@ -5,6 +5,8 @@ use std::{
     sync::LazyLock,
 };
 
+use controller_core::{Inputs, Pool, Timing, survivors::Survivors};
+use delivery::rollout;
 use k8s_openapi::{
     Metadata, Resource,
     api::core::v1::{Event, Node, Pod, PodCondition, PodStatus},
@@ -18,12 +20,7 @@ use state::{
     LOG_VERSION, MAIN_SOURCE, Op, Origin, Outcome, Part, State, View, check_step,
 };
 
-use crate::{
-    CONTROLLERS, Inputs, Pool, Timing, WorkQueue,
-    delivery::rollout,
-    resume,
-    survivors::{Patience, Survivors},
-};
+use crate::{CONTROLLERS, WorkQueue, resume, survivors::Patience};
 
 /// Most rounds until the controllers settle; more means that controllers undo each other's work.
 const ROUNDS_MAX: usize = 300;

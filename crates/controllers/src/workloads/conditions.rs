@@ -5,11 +5,10 @@
 //! ReplicaSet's conditions.
 
 use admission::Refusal;
+use controller_core::condition::WAITING;
 use k8s_openapi::api::apps::v1::ReplicaSetCondition as Condition;
 use model::Timestamp;
 use serde::{Serialize, de::DeserializeOwned};
-
-use crate::condition::WAITING;
 
 /// The condition of a workload whose pods are refused.
 pub(super) const FAILURE: &str = "ReplicaFailure";

@@ -9,6 +9,15 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use controller_core::{
+    Controller, Inputs, ReconcileResult,
+    batch::{Batch, controlled_by},
+    condition::WAITING,
+    pods,
+    revisions::REVISION,
+    survivors::Survivors,
+};
+use delivery::order;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStatus, ReplicaSet, ReplicaSetSpec},
@@ -22,14 +31,6 @@ use state::{Change, View};
 use super::{
     deployment_status as status, owners,
     rollout::{self, Limits, Part, Share},
-};
-use crate::{
-    Controller, Inputs, ReconcileResult,
-    batch::{Batch, controlled_by},
-    condition::WAITING,
-    order, pods,
-    survivors::Survivors,
-    workloads::REVISION,
 };
 
 pub(super) const NAME: &str = "deployment-controller";
@@ -66,9 +67,9 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 
 fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<Deployment>() {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
-    if change.key.is::<Namespace>() && crate::is_new(change) {
+    if change.key.is::<Namespace>() && controller_core::is_new(change) {
         let kind = GroupKind::of::<Deployment>();
         return view.of_kind(&kind, Some(&change.key.name)).map(|o| o.key().clone()).collect();
     }

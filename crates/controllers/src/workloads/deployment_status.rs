@@ -1,10 +1,10 @@
 //! The status of a Deployment: counts, conditions, and progress with its deadline.
 
+use controller_core::{Inputs, condition::WAITING};
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus, ReplicaSetStatus};
 use model::Timestamp;
 
 use super::deployment::{Progress, Rollout, Set};
-use crate::{Inputs, condition::WAITING};
 
 const PROGRESSING: &str = "Progressing";
 const AVAILABLE: &str = "NewReplicaSetAvailable";

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, condition, pods};
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, ReplicaSet, StatefulSet},
@@ -21,7 +22,6 @@ use scheduler::Budget;
 use state::{Change, View};
 
 use super::rollout;
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition, pods};
 
 /// Seconds for which a pod with a noted eviction counts as gone. After that its deletion counts as
 /// failed, as in Kubernetes.
@@ -38,7 +38,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     if key.is::<PodDisruptionBudget>() {
-        return crate::still(key, view);
+        return controller_core::still(key, view);
     }
     let budgets = || view.list::<PodDisruptionBudget>(Some(&key.namespace));
     let versions = || [&change.old, &change.new].into_iter().flatten();

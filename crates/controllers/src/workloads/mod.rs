@@ -22,5 +22,3 @@ pub(super) mod revisions;
 pub(super) mod stateful_set;
 mod storage_quota;
 
-/// The annotation with the number of a rollout.
-pub(crate) const REVISION: &str = "deployment.kubernetes.io/revision";

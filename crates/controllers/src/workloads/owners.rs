@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::batch::{Batch, controlled_by};
 use k8s_openapi::{
     Metadata, Resource,
     api::core::v1::Namespace,
@@ -11,8 +12,6 @@ use k8s_openapi::{
 use model::{GroupKind, Key, Object, Selector};
 use serde::{Serialize, de::DeserializeOwned};
 use state::{Change, View};
-
-use crate::batch::{Batch, controlled_by};
 
 /// The objects of kind `T` that `owner` controls, after it has adopted those without a controller
 /// that its selector matches and released those that it no longer matches. A terminating owner

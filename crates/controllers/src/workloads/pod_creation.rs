@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use admission::{Attempt, Ledger, Refusal};
+use controller_core::batch::{Batch, controlled_by, fresh_name, object};
 use k8s_openapi::{
     Metadata, Resource,
     api::core::v1::{Pod, PodTemplateSpec},
@@ -13,7 +14,6 @@ use serde::Serialize;
 use state::View;
 
 use super::storage_quota;
-use crate::batch::{Batch, controlled_by, fresh_name, object};
 
 /// Most pods that one step creates or deletes, as in Kubernetes; the next step handles further
 /// ones.

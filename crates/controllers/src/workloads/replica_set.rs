@@ -9,6 +9,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch, pods};
+use delivery::order;
 use k8s_openapi::{
     Metadata, Resource,
     api::{
@@ -30,7 +32,6 @@ use super::{
     owners, pod_creation,
     pod_creation::{BURST_MAX, CreationResult, pod_of},
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, order, pods};
 
 /// Seconds until refused pods are tried again, even if nothing in their namespace changed.
 pub(super) const REFUSED_SECONDS: i64 = 60;
@@ -110,9 +111,9 @@ fn affected<T: Replicas>(change: &Change, view: &View) -> BTreeSet<Key> {
 
 fn touched<T: Replicas>(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<T>() {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
-    if change.key.is::<Namespace>() && crate::is_new(change) {
+    if change.key.is::<Namespace>() && controller_core::is_new(change) {
         let kind = GroupKind::of::<T>();
         return view.of_kind(&kind, Some(&change.key.name)).map(|o| o.key().clone()).collect();
     }

@@ -6,6 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{
+    batch::{Batch, controlled_by},
+    revisions::{REVISION_LABEL, hash, is_called, name, number, revision_of},
+};
 use k8s_openapi::{
     api::{apps::v1::ControllerRevision, core::v1::PodTemplateSpec},
     apimachinery::pkg::{
@@ -18,10 +22,7 @@ use serde_json::{Value, json};
 use state::View;
 
 use super::owners;
-use crate::batch::{Batch, controlled_by};
 
-/// The label that names the revision of a pod.
-pub(super) const REVISION_LABEL: &str = "controller-revision-hash";
 /// The label of a revision with its own hash.
 const HASH_LABEL: &str = "controller.kubernetes.io/hash";
 /// Most characters of the owner's name in a revision's name, which with the hash is also the value
@@ -79,10 +80,6 @@ pub(super) fn sync<'a>(
         }
     };
     Some(Revisions { all, newest })
-}
-
-fn number(revision: &ControllerRevision) -> i64 {
-    revision.revision.unwrap_or(0)
 }
 
 /// The patch that gives the owner this template; clients send it back to undo a change.
@@ -159,41 +156,12 @@ impl Revisions<'_> {
     }
 }
 
-fn name(revision: &ControllerRevision) -> &str {
-    revision.metadata.name.as_deref().unwrap_or_default()
-}
-
-/// The version of a pod, from its label.
-pub(super) fn of_pod(pod: &Object) -> &str {
-    let labels = pod.meta().labels.as_ref();
-    labels.and_then(|labels| labels.get(REVISION_LABEL)).map_or("", String::as_str)
-}
-
 /// Whether a pod has the version with this template.
 pub(crate) fn is_of(view: &View, pod: &Object, template: &PodTemplateSpec) -> bool {
-    let Some(owner) = pod.controller_uid().filter(|_| !of_pod(pod).is_empty()) else {
+    let Some(owner) = pod.controller_uid().filter(|_| !revision_of(pod).is_empty()) else {
         return false;
     };
     let data = patch_of(template);
     let mut all = view.owned_by(owner).filter_map(|o| o.view::<ControllerRevision>());
-    all.any(|revision| is_called(revision, of_pod(pod)) && has(revision, &data, template))
-}
-
-/// Whether a pod has the newest version of its owner.
-pub(crate) fn is_newest(view: &View, owner: &Object, pod: &Object) -> bool {
-    let all = view.owned_by(owner.uid()).filter_map(|o| o.view::<ControllerRevision>());
-    let Some(newest) = all.max_by_key(|revision| number(revision)) else { return true };
-    is_called(newest, of_pod(pod))
-}
-
-/// Whether a pod's label names a version: the label has the hash for DaemonSets, and the name for
-/// StatefulSets.
-fn is_called(revision: &ControllerRevision, label: &str) -> bool {
-    [name(revision), hash(revision)].contains(&label)
-}
-
-/// The hash of a revision. On the revisions of DaemonSets, other programs write only this label.
-fn hash(revision: &ControllerRevision) -> &str {
-    let labels = revision.metadata.labels.as_ref();
-    labels.and_then(|labels| labels.get(REVISION_LABEL)).map_or("", String::as_str)
+    all.any(|revision| is_called(revision, revision_of(pod)) && has(revision, &data, template))
 }

@@ -5,11 +5,10 @@
 //! no bound is pods that wait, and finished pods of Jobs.
 
 use admission::Refusal;
+use controller_core::{batch::Batch, pods};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use model::Object;
 use state::View;
-
-use crate::{batch::Batch, pods};
 
 const WHY: &str = "the cluster has reached its storage quota (raft.stateMebibytesMax): scale down \
                    or delete what is not needed";

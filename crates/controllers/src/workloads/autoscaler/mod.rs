@@ -9,11 +9,11 @@
 mod adapter;
 mod count;
 mod pace;
-mod pause;
 mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{batch::Batch, pods};
 use k8s_openapi::{
     api::{
         autoscaling::v2::{
@@ -25,21 +25,19 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::LabelSelector,
 };
 use model::{
-    GroupKind, Key, NodeName, Object, Quantity, Selector, Timestamp,
+    Key, NodeName, Object, Quantity, Selector, Timestamp,
     session::{NodeUsage, Use},
 };
 use serde_json::{Value, json};
 use state::{Command, View};
 
-pub use self::{
-    adapter::escaped,
-    pause::{is_stopped_by_git, obeys_file, of_workload},
-};
+pub use controller_core::autoscaler::{is_stopped_by_git, obeys_file, of_workload, target};
+
+pub use self::adapter::escaped;
 use self::{
     count::{Aim, Count, Sample, Tolerance},
     pace::{Bounds, Memory, Step},
 };
-use crate::{batch::Batch, pods};
 
 /// Seconds between two calculations, as in Kubernetes.
 pub const PERIOD_SECONDS: u64 = 15;
@@ -73,15 +71,6 @@ pub struct Series {
 /// The recent calculations and changes of each autoscaler, by its uid.
 #[derive(Clone, Debug, Default)]
 pub struct Memories(BTreeMap<String, Memory>);
-
-/// The workload that an autoscaler scales.
-pub fn target(object: &Object) -> Option<Key> {
-    let target = &object.view::<HorizontalPodAutoscaler>()?.spec.scale_target_ref;
-    let version = target.api_version.as_deref().unwrap_or_default();
-    let group = version.split_once('/').map_or("", |(group, _)| group);
-    let kind = GroupKind { group: group.into(), kind: target.kind.as_str().into() };
-    Some(Key::new(kind, &object.key().namespace, &target.name))
-}
 
 /// The nodes whose resource use the autoscalers need.
 pub fn nodes(view: &View) -> BTreeSet<NodeName> {

@@ -14,6 +14,10 @@
 use std::collections::BTreeSet;
 
 use admission::Ledger;
+use controller_core::{
+    Controller, Inputs, ReconcileResult,
+    batch::{Batch, controlled_by},
+};
 use k8s_openapi::{
     api::{
         batch::v1::{CronJob, CronJobStatus, Job},
@@ -27,10 +31,6 @@ use state::{Change, Ending, NewEvent, View};
 
 use self::due::{Due, Starts};
 use super::{owners, pod_creation, replica_set::REFUSED_SECONDS};
-use crate::{
-    Controller, Inputs, ReconcileResult,
-    batch::{Batch, controlled_by},
-};
 
 mod due;
 
@@ -47,7 +47,7 @@ fn all(view: &View) -> BTreeSet<Key> {
 
 fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
     if change.key.is::<CronJob>() {
-        return crate::still(&change.key, view);
+        return controller_core::still(&change.key, view);
     }
     if !change.key.is::<Job>() {
         return BTreeSet::new();

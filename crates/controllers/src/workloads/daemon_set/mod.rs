@@ -7,6 +7,14 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{
+    Controller, Inputs, ReconcileResult,
+    batch::Batch,
+    condition::WAITING,
+    pods,
+    revisions::{REVISION_LABEL, revision_of},
+};
+use delivery::order;
 use k8s_openapi::{
     api::{
         apps::v1::{ControllerRevision, DaemonSet, DaemonSetStatus},
@@ -26,9 +34,8 @@ use super::{
     owners, pod_creation,
     replica_set::{REFUSED_SECONDS, ruled_by},
     revisions,
-    revisions::{Owner, REVISION_LABEL, Revisions},
+    revisions::{Owner, Revisions},
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition::WAITING, order, pods};
 
 mod places;
 mod step;
@@ -62,7 +69,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     if key.is::<DaemonSet>() {
-        return crate::still(key, view);
+        return controller_core::still(key, view);
     }
     if key.is::<Node>() {
         let same = shown(change.old.as_ref()) == shown(change.new.as_ref());
@@ -72,7 +79,7 @@ fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
         let selector = |set: &DaemonSet| -> LabelSelector { set.spec.selector.clone() };
         return owners::touched_by::<DaemonSet>(change, view, selector);
     }
-    if key.is::<Namespace>() && crate::is_new(change) {
+    if key.is::<Namespace>() && controller_core::is_new(change) {
         return of_namespace(view, Some(&key.name));
     }
     ruled_by(change).map(|namespace| of_namespace(view, Some(namespace))).unwrap_or_default()
@@ -157,7 +164,7 @@ fn take_step(
     }
     step::availability(&places, limits).record(&mut conditions, now);
     status.conditions = recast(conditions);
-    let live = places.iter().flat_map(|place| &place.pods).map(|pod| revisions::of_pod(pod.object));
+    let live = places.iter().flat_map(|place| &place.pods).map(|pod| revision_of(pod.object));
     revisions.clean_up(set.spec.revision_history_limit, &live.collect(), batch);
     let retry = refused.map(|_| now.plus_seconds(REFUSED_SECONDS));
     wake_at.into_iter().chain(retry).min()

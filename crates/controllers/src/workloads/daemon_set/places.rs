@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use controller_core::{pods, revisions::revision_of};
 use k8s_openapi::api::{
     apps::v1::DaemonSet,
     core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, Toleration},
@@ -11,10 +12,7 @@ use scheduler::{Eligibility, eligibility};
 use state::View;
 
 use super::{FAILURES, GENERATION_LABEL, TEMPLATE_GENERATION};
-use crate::{
-    pods,
-    workloads::{job::ended_at, revisions},
-};
+use crate::workloads::{job::ended_at, revisions};
 
 /// Seconds until a failed pod is replaced, at first and at most (Kubernetes' figures): each failure
 /// in a row doubles the time.
@@ -80,7 +78,7 @@ pub(super) fn places<'a>(
     let mut by_node: BTreeMap<String, Vec<DaemonPod<'a>>> = BTreeMap::new();
     for (object, pod) in claimed {
         let node = pods::node(&pod).or_else(|| target(&pod)).unwrap_or_default().to_owned();
-        let is_new = revisions::of_pod(object) == hash || is_of_generation(object, set);
+        let is_new = revision_of(object) == hash || is_of_generation(object, set);
         by_node.entry(node).or_default().push(daemon(object, &pod, is_new, min_ready, now));
     }
     let mut spec = set.spec.template.spec.clone().unwrap_or_default();

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::pods;
 use k8s_openapi::api::{
     batch::v1::{JobSpec, PodFailurePolicyRule},
     core::v1::{ContainerStateTerminated, ContainerStatus, Pod},
@@ -12,7 +13,6 @@ use k8s_openapi::api::{
 use model::{Object, Timestamp};
 
 use super::indexes;
-use crate::pods;
 
 /// Seconds until the first failed pod is replaced; each further failure doubles them.
 const BACKOFF_SECONDS: i64 = 10;

@@ -1,5 +1,6 @@
 //! Creates the pods of a Job.
 
+use controller_core::batch::Batch;
 use k8s_openapi::{
     Metadata,
     api::{
@@ -11,12 +12,9 @@ use model::Object;
 use state::View;
 
 use super::{NAME, TRACKING};
-use crate::{
-    batch::Batch,
-    workloads::{
-        pod_creation,
-        pod_creation::{CreationResult, pod_of},
-    },
+use crate::workloads::{
+    pod_creation,
+    pod_creation::{CreationResult, pod_of},
 };
 
 /// The annotation and label with a pod's completion index.

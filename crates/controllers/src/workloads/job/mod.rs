@@ -12,14 +12,14 @@
 
 use std::collections::BTreeSet;
 
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
+use delivery::order;
 use k8s_openapi::api::{
     batch::v1::{Job, JobStatus},
     core::v1::{Namespace, Pod},
 };
 use model::{GroupKind, Key, Object, Selector, Timestamp};
 use state::{Change, View};
-
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, order};
 
 mod end;
 mod indexes;
@@ -57,9 +57,9 @@ fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
         });
         let strays = gone.flat_map(|job| view.dependents_of(job.uid()));
         let strays = strays.filter(|o| is_stray(view, o)).map(|o| o.key().clone());
-        return crate::still(&change.key, view).into_iter().chain(strays).collect();
+        return controller_core::still(&change.key, view).into_iter().chain(strays).collect();
     }
-    if change.key.is::<Namespace>() && crate::is_new(change) {
+    if change.key.is::<Namespace>() && controller_core::is_new(change) {
         let kind = GroupKind::of::<Job>();
         return view.of_kind(&kind, Some(&change.key.name)).map(|o| o.key().clone()).collect();
     }

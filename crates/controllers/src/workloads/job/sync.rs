@@ -3,6 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller_core::{
+    Inputs, ReconcileResult, batch::Batch, condition::WAITING, pods, size::STEP_BYTES_MAX,
+};
+use delivery::order;
 use k8s_openapi::api::{
     batch::v1::{Job, JobCondition, JobSpec, JobStatus, UncountedTerminatedPods},
     core::v1::Pod,
@@ -17,17 +21,10 @@ use super::{
     make::{self, INDEX, INDEX_FAILURES, Order},
     untracked,
 };
-use crate::{
-    Inputs, ReconcileResult,
-    batch::Batch,
-    condition::WAITING,
-    order, pods,
-    size::STEP_BYTES_MAX,
-    workloads::{
-        owners,
-        pod_creation::CreationResult,
-        replica_set::{REFUSED_SECONDS, rank},
-    },
+use crate::workloads::{
+    owners,
+    pod_creation::CreationResult,
+    replica_set::{REFUSED_SECONDS, rank},
 };
 
 /// The condition of a Job whose pods are refused.

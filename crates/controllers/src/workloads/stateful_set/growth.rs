@@ -1,6 +1,7 @@
 //! Grows the claims of a StatefulSet to the size in their template.
 
 use admission::{Attempt, Ledger};
+use controller_core::batch::object;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use model::{Object, Quantity};
 use scheduler::{
@@ -8,8 +9,6 @@ use scheduler::{
     volumes::{ClaimClass, requested},
 };
 use state::View;
-
-use crate::batch::object;
 
 /// The reason why a claim stays smaller than its template.
 #[derive(Debug, thiserror::Error)]

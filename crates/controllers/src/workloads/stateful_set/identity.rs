@@ -1,7 +1,9 @@
 //! The number, name and volumes of each pod of a StatefulSet.
 
-use std::collections::BTreeMap;
-
+use controller_core::{
+    revisions::REVISION_LABEL,
+    stateful_set::{claim_name, templates},
+};
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
@@ -9,23 +11,14 @@ use k8s_openapi::{
             PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodTemplateSpec, Volume,
         },
     },
-    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
+    apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use model::Object;
 
-use super::retention::Retention;
-use crate::workloads::{pod_creation::pod_of, revisions::REVISION_LABEL};
+use crate::workloads::pod_creation::pod_of;
 
 const NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
-
-/// The number of a pod, if its name belongs to this set.
-pub(super) fn ordinal_of(set: &str, pod: &str) -> Option<i32> {
-    let number = pod.strip_prefix(set)?.strip_prefix('-')?;
-    let ordinal: i32 = number.parse().ok()?;
-    // `db-007` and `db-+7` do not belong to the set.
-    (ordinal.to_string() == number).then_some(ordinal)
-}
 
 /// The pod with this number.
 pub(crate) fn pod(
@@ -58,49 +51,6 @@ pub(crate) fn pod(
         volumes.push(Volume { name, persistent_volume_claim: Some(claim), ..Volume::default() });
     }
     pod
-}
-
-fn templates(set: &StatefulSet) -> impl Iterator<Item = &PersistentVolumeClaim> {
-    set.spec.volume_claim_templates.iter().flatten()
-}
-
-fn claim_name(template: &str, set: &Object, ordinal: i32) -> String {
-    format!("{template}-{}-{ordinal}", set.key().name)
-}
-
-/// Whether the name of a claim belongs to this set.
-pub(crate) fn may_claim(set: &StatefulSet, claim: &str) -> bool {
-    let name = set.metadata.name.as_deref().unwrap_or_default();
-    templates(set).any(|template| {
-        let template = template.metadata.name.as_deref().unwrap_or_default();
-        ordinal_of(&format!("{template}-{name}"), claim).is_some()
-    })
-}
-
-/// The claims of the pod with this number.
-pub(crate) fn claims(
-    object: &Object,
-    set: &StatefulSet,
-    ordinal: i32,
-) -> Vec<PersistentVolumeClaim> {
-    let made = templates(set).map(|template| {
-        let meta = &template.metadata;
-        let mut labels: BTreeMap<String, String> = meta.labels.clone().unwrap_or_default();
-        labels.extend(set.spec.selector.match_labels.clone().unwrap_or_default());
-        PersistentVolumeClaim {
-            metadata: ObjectMeta {
-                name: Some(claim_name(meta.name.as_deref().unwrap_or_default(), object, ordinal)),
-                namespace: Some(object.key().namespace.to_string()),
-                labels: Some(labels),
-                annotations: meta.annotations.clone(),
-                owner_references: Retention::of(set).in_use(object).map(|owner| vec![owner]),
-                ..ObjectMeta::default()
-            },
-            spec: template.spec.clone(),
-            status: None,
-        }
-    });
-    made.collect()
 }
 
 /// The claim with this owner instead of its set or pod; `None` when the claim already has this

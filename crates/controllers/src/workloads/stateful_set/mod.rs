@@ -12,6 +12,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admission::{Ledger, Refusal};
+use controller_core::{
+    Controller, Inputs, ReconcileResult,
+    batch::Batch,
+    condition::WAITING,
+    pods,
+    revisions::revision_of,
+    stateful_set::{Retention, claims_of, may_claim, ordinal_of},
+};
+use delivery::order;
 use k8s_openapi::{
     api::{
         apps::v1::{ControllerRevision, StatefulSet, StatefulSetStatus},
@@ -23,10 +32,8 @@ use k8s_openapi::{
 use model::{GroupKind, Key, Object, Timestamp};
 use state::{Change, NewEvent, View};
 
-pub(crate) use self::identity::may_claim;
 use self::{
-    identity::ordinal_of,
-    retention::{Exemption, Retention},
+    retention::Exemption,
     step::{Deed, Member, Rules, Update},
 };
 use super::{
@@ -37,7 +44,6 @@ use super::{
     revisions,
     revisions::{Owner, Revisions},
 };
-use crate::{Controller, Inputs, ReconcileResult, batch::Batch, condition::WAITING, order, pods};
 
 mod growth;
 pub(crate) mod identity;
@@ -66,7 +72,7 @@ fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
 fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
     let key = &change.key;
     if key.is::<StatefulSet>() {
-        return crate::still(key, view);
+        return controller_core::still(key, view);
     }
     if key.is::<Pod>() || key.is::<ControllerRevision>() {
         let selector = |set: &StatefulSet| -> LabelSelector { set.spec.selector.clone() };
@@ -80,39 +86,17 @@ fn touched(change: &Change, view: &View) -> BTreeSet<Key> {
     }
     if key.is::<PersistentVolumeClaim>() {
         let sets = view.list::<StatefulSet>(Some(&key.namespace));
-        let named = sets.filter(|(_, set)| identity::may_claim(set, &key.name));
+        let named = sets.filter(|(_, set)| may_claim(set, &key.name));
         return named.map(|(object, _)| object.key().clone()).collect();
     }
     if key.is::<StorageClass>() {
         // The class may allow claims to grow now.
         return all(view);
     }
-    if key.is::<Namespace>() && crate::is_new(change) {
+    if key.is::<Namespace>() && controller_core::is_new(change) {
         return of_namespace(view, Some(&key.name));
     }
     ruled_by(change).map(|namespace| of_namespace(view, Some(namespace))).unwrap_or_default()
-}
-
-/// The claims that are deleted with their pods when `next` replaces a set, because it has fewer
-/// pods and its policy deletes their claims.
-pub(crate) fn claims_scaled_away(view: &View, live: &Object, next: &StatefulSet) -> Vec<Key> {
-    if !Retention::of(next).deletes_when_scaled() {
-        return Vec::new();
-    }
-    let first = next.spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0);
-    let stay = first..first.saturating_add(next.spec.replicas.unwrap_or(1));
-    let pods = view.owned_by(live.uid()).filter(|object| object.key().is::<Pod>());
-    let ordinals = pods.filter_map(|pod| ordinal_of(&live.key().name, &pod.key().name));
-    let claims = ordinals
-        .filter(|ordinal| !stay.contains(ordinal))
-        .flat_map(|ordinal| identity::claims(live, next, ordinal));
-    let key = |claim: PersistentVolumeClaim| {
-        let name = claim.metadata.name.unwrap_or_default();
-        Key::of::<PersistentVolumeClaim>(&live.key().namespace, &name)
-    };
-    let mut keys: Vec<Key> = claims.map(key).filter(|key| view.object(key).is_some()).collect();
-    keys.sort();
-    keys
 }
 
 fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
@@ -229,7 +213,7 @@ impl<'a> Step<'a, '_> {
                 wake_at.into_iter().chain(from.filter(|at| *at > now)).chain(replaced_at).min();
             let member = Member {
                 object,
-                revision: revisions::of_pod(object),
+                revision: revision_of(object),
                 is_over: pods::is_over(&pod) && replaced_at.is_none(),
                 is_ready: is_active && pods::is_ready(&pod),
                 is_available: from.is_some_and(|at| at <= now),
@@ -318,7 +302,7 @@ impl<'a> Step<'a, '_> {
         };
         let waiting = members.iter().filter(|(n, one)| rules.ordinals().contains(n) && waits(one));
         for (ordinal, member) in waiting {
-            for claim in identity::claims(self.object, self.set, *ordinal) {
+            for claim in claims_of(self.object, self.set, *ordinal) {
                 if self.live_claim(&claim).is_none() {
                     let claim = pod_creation::admitted(self.view, &claim, ledger)?;
                     self.put_claim(claim, &member.object.key().name);
@@ -353,7 +337,7 @@ impl<'a> Step<'a, '_> {
             let why = "another pod has the name: delete it, or rename one of the two".to_owned();
             return Err(Refusal { resource: "pods".to_owned(), name, why });
         }
-        let claims = identity::claims(self.object, self.set, ordinal);
+        let claims = claims_of(self.object, self.set, ordinal);
         let live = |claim: &PersistentVolumeClaim| self.live_claim(claim);
         if claims.iter().filter_map(live).any(|o| identity::is_going(o, &name)) {
             // The old claim is being deleted: the pod is created later, with a new claim.
@@ -378,7 +362,7 @@ impl<'a> Step<'a, '_> {
     /// Sets the size of each claim, and the owner with which it is deleted: the set, its pod, or
     /// none.
     fn keep_claims(&mut self, rules: &Rules<'_>, members: &BTreeMap<i32, Member<'_>>) {
-        let retention = Retention::of(self.set).unless(self.exemption);
+        let retention = Retention::of(self.set).unless(self.exemption.is_some());
         for (ordinal, member) in members {
             if self.batch.is_full() {
                 break;
@@ -387,7 +371,7 @@ impl<'a> Step<'a, '_> {
                 true => retention.in_use(self.object),
                 false => retention.scaled_away(self.object, member.object),
             };
-            for template in identity::claims(self.object, self.set, *ordinal) {
+            for template in claims_of(self.object, self.set, *ordinal) {
                 let live = self.live_claim(&template).filter(|live| !live.is_terminating());
                 let Some((live, claim)) = live.zip(live.and_then(Object::view)) else { continue };
                 let owned = identity::owned_by(live, self.object, member.object, &owner);
@@ -405,7 +389,7 @@ impl<'a> Step<'a, '_> {
     /// Records that the claims of a pod that scaling removes stay, against the set's policy.
     fn report_retained_claims(&mut self, ordinal: i32) {
         let Some(exemption) = self.exemption else { return };
-        for template in identity::claims(self.object, self.set, ordinal) {
+        for template in claims_of(self.object, self.set, ordinal) {
             let Some(claim) = self.live_claim(&template) else { continue };
             let text = format!(
                 "claim {} is retained despite whenScaled: Delete, because {exemption}; delete it \

@@ -1,0 +1,174 @@
+//! A rendered commit compared with State: its objects, its changes, and its `Commit` object.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::{
+    api::core::v1::Service,
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+};
+use kinds::{
+    Commit, CommitHold, CommitPurpose, CommitSpec, CommitStatus, CommitTally, Hook, OnFailure,
+    UnpushedCommits,
+};
+use model::{CommitId, CommitName, Key, Object, ObjectError, Problem, Timestamp};
+use state::{DesiredObject, Origin, View};
+
+/// The facts that Git has of a commit, besides its files.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    /// The commit.
+    pub commit: CommitId,
+    /// Author, time and message of the commit.
+    pub spec: CommitSpec,
+    /// The trailers of the commit's message, in order.
+    pub trailers: Vec<(String, String)>,
+    /// When the commit was first seen at the remote.
+    pub seen_at: Timestamp,
+}
+
+/// A commit as it was read and rendered.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    /// The commit.
+    pub commit: CommitId,
+    /// The author, time and message of the commit.
+    pub spec: CommitSpec,
+    /// When the commit was first seen at the remote.
+    pub seen_at: Timestamp,
+    /// How long the commit may take to become healthy, when the commit or its source sets a
+    /// deadline.
+    pub deadline_seconds: Option<i64>,
+    /// The policy for a failure, when the commit sets one.
+    pub on_failure: Option<OnFailure>,
+    /// How many objects the commit holds, by kind.
+    pub counts: BTreeMap<String, u64>,
+    /// The objects of the commit that may differ from State, by key; the others are known to be
+    /// unchanged.
+    pub wanted: Vec<DesiredObject>,
+    /// The objects to delete: the source owned them, the commit no longer has them, and the prune
+    /// guard allows it.
+    pub deletes: Vec<Key>,
+    /// The objects that stay although the commit no longer has them: their annotations ask for it.
+    pub left: Vec<Key>,
+    /// The problems of the commit; a single problem refuses the whole commit.
+    pub problems: Vec<Problem>,
+    /// The warnings for the commit's author; they do not refuse the commit.
+    pub warnings: Vec<Problem>,
+    /// The commit of the same content whose rollout failed.
+    pub repeats: Option<CommitId>,
+    /// The freeze that the commit has to wait for.
+    pub held: Option<CommitHold>,
+    /// The purpose of the commit.
+    pub purpose: CommitPurpose,
+    /// The hooks among `wanted` that the commit writes: it runs those that have not ended.
+    pub hooks: BTreeSet<Key>,
+    /// The objects that rollbacks have retained, including this one if it is a rollback.
+    pub retained: Vec<String>,
+    /// The digest of the commit's objects, if an earlier rollout of them failed.
+    pub retried_content: String,
+    /// The commits up to this one that are not on the branch.
+    pub unpushed: Option<UnpushedCommits>,
+}
+
+impl Candidate {
+    /// Whether an object of the commit is a hook that does not run with it.
+    pub fn skips(&self, desired: &DesiredObject) -> bool {
+        let runs = self.hooks.contains(desired.object.key()) && desired.origin.ended.is_none();
+        hook(desired).is_some() && !runs
+    }
+
+    /// The commit's name: its source and its id.
+    pub fn name(&self) -> CommitName {
+        CommitName::new(&self.spec.source, &self.commit)
+    }
+}
+
+/// The time at which a commit was first seen, in milliseconds, even if it was held since.
+pub(crate) fn first_seen(view: &View, candidate: &Candidate) -> i64 {
+    let known = view.commit(&candidate.name());
+    known.and_then(|c| c.status.timings.seen_at).unwrap_or(candidate.seen_at.0)
+}
+
+/// The `Commit` object of a candidate, with this status.
+pub(crate) fn record(candidate: &Candidate, status: CommitStatus) -> Result<Object, ObjectError> {
+    let mut commit = Commit::named(&candidate.name().to_string());
+    commit.spec = candidate.spec.clone();
+    commit.status = status;
+    Object::of(&commit)
+}
+
+pub(crate) fn status_of(view: &View, candidate: &Candidate) -> CommitStatus {
+    // The counts of the commit's earlier runs are kept.
+    let mut before = CommitTally::default();
+    if let Some(known) = view.commit(&candidate.name()) {
+        before.add(&known.status);
+    }
+    CommitStatus {
+        before: Some(before).filter(|before| !before.is_empty()),
+        counts: candidate.counts.clone(),
+        warnings: candidate.warnings.clone(),
+        deadline_seconds: candidate.deadline_seconds,
+        on_failure: candidate.on_failure,
+        ..CommitStatus::default()
+    }
+}
+
+pub(crate) fn hook(desired: &DesiredObject) -> Option<Hook> {
+    kinds::order(&desired.object).hook
+}
+
+/// Whether State has the whole commit already.
+pub(crate) fn changes_nothing(view: &View, candidate: &Candidate) -> bool {
+    candidate.deletes.is_empty() && candidate.left.is_empty() && changed(view, candidate).is_empty()
+}
+
+/// The objects that a commit changes, in the order in which they are applied.
+pub(crate) fn changed<'a>(view: &View, candidate: &'a Candidate) -> Vec<&'a DesiredObject> {
+    let is_due = |d: &&DesiredObject| match hook(d) {
+        Some(_) => candidate.hooks.contains(d.object.key()),
+        None => differs(view, d),
+    };
+    let mut changed: Vec<&DesiredObject> = candidate.wanted.iter().filter(is_due).collect();
+    changed.sort_by_key(|desired| rank(&desired.object));
+    changed
+}
+
+/// Whether adopting this object would change anything.
+pub fn differs(view: &View, desired: &DesiredObject) -> bool {
+    let key = desired.object.key();
+    let same = |o: &state::Origin| {
+        o.source == desired.origin.source
+            && o.has_same_manifest(&desired.origin)
+            && o.file == desired.origin.file
+            && o.line == desired.origin.line
+            && o.made_by == desired.origin.made_by
+            && o.open == desired.origin.open
+    };
+    let away = view.object(key).is_none_or(Object::is_terminating);
+    !if away { is_done(view, desired) } else { view.origin(key).is_some_and(same) }
+}
+
+/// Whether an object has finished and was deleted: it is not made again while its manifest stays
+/// the same.
+pub fn is_done(view: &View, desired: &DesiredObject) -> bool {
+    let (key, new) = (desired.object.key(), &desired.origin);
+    let away = view.object(key).is_none_or(Object::is_terminating);
+    let is_same = |was: &Origin| was.source == new.source && was.has_same_manifest(new);
+    away && view.origin(key).is_some_and(|was| was.ended.is_some() && is_same(was))
+}
+
+/// The order in which State takes the objects of a commit: definitions of kinds before the objects
+/// of these kinds, and Services with a fixed address or node port before Services that take any.
+pub(crate) fn rank(object: &Object) -> u8 {
+    let Some(service) = object.read::<Service>() else {
+        return u8::from(!object.key().is::<CustomResourceDefinition>());
+    };
+    let spec = service.spec.as_ref();
+    let has_ports =
+        spec.is_some_and(|spec| spec.ports.iter().flatten().all(|port| port.node_port.is_some()));
+    match spec.and_then(|spec| spec.cluster_ip.as_ref()) {
+        Some(_) if has_ports => 1,
+        Some(_) => 2,
+        None => 3,
+    }
+}

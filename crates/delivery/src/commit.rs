@@ -1,0 +1,387 @@
+//! The state of an admitted commit: in progress, healthy, degraded, or superseded.
+//!
+//! The running commit of a source shows the health of all its workloads. Whether a commit is rolled
+//! back depends only on its own rollout ([`rollout_status`]), which continues when a later commit
+//! runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use controller_core::{Controller, Inputs, ReconcileResult, batch::Batch};
+use k8s_openapi::api::{
+    coordination::v1::Lease,
+    core::v1::{Event, Node},
+};
+use kinds::{
+    Commit, CommitState, CommitStatus, GitSource, RevertState, RolloutState, UnpushedCommits,
+};
+use model::{CommitId, CommitName, GroupKind, Key, Object, Timestamp};
+use state::{Change, Command, Head, OutboxItem, View};
+
+use crate::{
+    commit_conditions, commit_timings, failure,
+    failure::{PROBLEMS_MAX, RevertOutcome},
+    health::health_summary,
+    key_of, rollout, rollout_status,
+    rollout_status::{Unready, with_more},
+    unpushed,
+};
+
+/// Seconds for which a workload may be unavailable before the running commit counts as degraded. A
+/// replaced pod is ready by then, so Git does not get a note for every restart.
+const AWAY_SECONDS: i64 = 30;
+
+/// Most commits of the main source that State keeps, and so the most that `history` and `kubectl
+/// get commits` can show. Git keeps all of them.
+const COMMITS_MAX: usize = 500;
+
+/// Most commits of each other source that State keeps: there may be a hundred sources.
+const GUEST_COMMITS_MAX: usize = 50;
+
+/// Most commits of each unit that State keeps: there may be thousands of units.
+const UNIT_COMMITS_MAX: usize = 10;
+
+/// Updates the state of commits.
+pub const CONTROLLER: Controller =
+    Controller { name: "commit-controller", affected, all, reconcile };
+
+fn all(view: &View) -> BTreeSet<Key> {
+    view.of_kind(&GroupKind::of::<Commit>(), None).map(|o| o.key().clone()).collect()
+}
+
+fn affected(change: &Change, view: &View) -> BTreeSet<Key> {
+    let head_key = |source: &str, head: &Head| key_of(&CommitName::new(source, &head.commit));
+    if change.key.is::<Commit>() {
+        let Some(name) = CommitName::parse(&change.key.name) else { return BTreeSet::new() };
+        let Some(head) = view.head_of(&name.source) else {
+            return controller_core::still(&change.key, view);
+        };
+        // A new head supersedes the commits before it.
+        if head.commit == name.id && head.revision >= change.revision {
+            return keys_of(view, &name.source);
+        }
+        let keys = [change.key.clone(), head_key(&name.source, head)].into_iter();
+        return keys.filter(|key| view.object(key).is_some()).collect();
+    }
+    if change.key.is::<GitSource>() && change.new.is_none() {
+        return keys_of(view, &change.key.name);
+    }
+    let silent = change.key.is::<Event>() || change.key.is::<Lease>() || change.key.is::<Node>();
+    let keys = view.heads().filter(|_| !silent).map(|(source, head)| head_key(source, head));
+    keys.filter(|key| view.object(key).is_some()).collect()
+}
+
+fn keys_of(view: &View, source: &str) -> BTreeSet<Key> {
+    view.commits_of(source).map(|(_, object, _)| object.key().clone()).collect()
+}
+
+fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
+    let Some((object, commit)) = view.object(key).and_then(|o| Some((o, o.view::<Commit>()?)))
+    else {
+        return ReconcileResult::default();
+    };
+    let Some(name) = CommitName::parse(&key.name) else { return ReconcileResult::default() };
+    if !name.is_main() && view.get::<GitSource>("", &name.source).is_none() {
+        return let_go(view, object, &name);
+    }
+    let Some(head) = view.head_of(&name.source) else { return ReconcileResult::default() };
+    if head.commit == name.id {
+        return plan_source(view, &name, head, inputs);
+    }
+    let mut status = commit.status.clone();
+    if rollout::is_open(&status) {
+        return ReconcileResult::default();
+    }
+    supersede(&mut status, &head.commit);
+    ReconcileResult {
+        commands: write(view, &name, status, inputs.now),
+        ..ReconcileResult::default()
+    }
+}
+
+/// Judges the running commit of a source and all its rollouts in progress, which share the cost of
+/// checking the workloads.
+fn plan_source(
+    view: &View,
+    running: &CommitName,
+    head: &Head,
+    inputs: &Inputs<'_>,
+) -> ReconcileResult {
+    let source = running.source.as_str();
+    let pending = unpushed::of(view, source);
+    let mut judged: BTreeMap<CommitId, CommitStatus> = BTreeMap::new();
+    let (mut commands, mut has_rollouts) = (Vec::new(), false);
+    for (name, _, Commit { status, .. }) in view.commits_of(source) {
+        has_rollouts |= rollout::is_open(status) || rollout::awaits_rollback(status);
+        if name == *running || rollout::is_open(status) {
+            judged.insert(name.id, status.clone());
+        } else if follows_head(&name, status, pending) {
+            commands.extend(follow_revert(view, &name, status, head));
+        }
+    }
+    let health = health_summary(view, source);
+    let unready = health.waiting.into_iter().map(|waiting| {
+        let membership = has_rollouts.then(|| rollout::membership(view, source, &waiting.key));
+        Unready { membership: membership.flatten(), waiting }
+    });
+    let unready: Vec<Unready> = unready.collect();
+    let mut wake_at = Vec::new();
+    for (id, status) in &mut judged {
+        let name = CommitName::new(source, id);
+        if rollout::is_open(status) {
+            wake_at.extend(rollout_status::judge(view, &name, status, &unready, inputs));
+        }
+        // A refused commit, and one that is rolled back, keeps its state.
+        if name != *running {
+            supersede(status, &head.commit);
+        } else if status.state != CommitState::Refused && status.failure.is_none() {
+            if status.timings.failed_at.is_none() {
+                commit_timings::note(view, &name, &mut status.timings, inputs.now);
+            }
+            wake_at.extend(judge_health(id, head, status, &unready, health.count, inputs));
+        }
+    }
+    share_failures(view, source, &mut judged);
+    for (id, status) in judged {
+        commands.extend(write(view, &CommitName::new(source, &id), status, inputs.now));
+    }
+    let is_settled = |bad: &CommitName| {
+        view.commit(bad).is_none_or(|commit| !rollout::awaits_rollback(&commit.status))
+    };
+    let settled = view.due_reverts().filter(|(_, bad)| bad.source == source && is_settled(bad));
+    let mut batch = Batch::default();
+    if commands.is_empty() {
+        commands.extend(settled.map(|(id, _)| Command::Done(id)));
+        forget(view, running, &mut batch);
+        unpushed::unused_packs(view, source).for_each(|pack| batch.delete(pack));
+    }
+    commands.extend(batch.into_commands());
+    ReconcileResult { commands, wake_at: wake_at.into_iter().min(), ..ReconcileResult::default() }
+}
+
+/// The commands that store the new status of a commit.
+fn write(view: &View, name: &CommitName, mut status: CommitStatus, now: Timestamp) -> Vec<Command> {
+    let object = view.object(&key_of(name));
+    let Some((object, commit)) = object.and_then(|o| Some((o, o.view::<Commit>()?))) else {
+        return Vec::new();
+    };
+    commit_conditions::note(&mut status, object, now);
+    if status == commit.status {
+        return Vec::new();
+    }
+    let mut commands = Vec::new();
+    let mut batch = Batch::default();
+    batch.status(object, &status);
+    let has_failed = rollout::is_open(&commit.status)
+        && status.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Failed);
+    if has_failed {
+        batch.warning(object, CONTROLLER.name, "RolloutFailed", status.message.clone());
+    }
+    if has_failed && status.failure.is_some() {
+        // This command must come first: after the status is written, the rollback would not be
+        // planned again.
+        commands.push(Command::Enqueue(OutboxItem::Revert(name.clone())));
+    }
+    commands.extend(batch.into_commands());
+    if has_failed || status.state != commit.status.state {
+        commands.push(Command::Enqueue(OutboxItem::Note(name.clone())));
+    }
+    commands
+}
+
+/// Updates the status of a commit that does not run any more.
+fn supersede(status: &mut CommitStatus, head: &CommitId) {
+    status.unpushed = None;
+    let has_result = status.timings.healthy_at.is_some() || status.timings.failed_at.is_some();
+    let is_waiting = match status.state {
+        CommitState::Admitted | CommitState::Progressing => true,
+        CommitState::Degraded => !has_result,
+        _ => false,
+    };
+    match &status.rollout {
+        _ if !is_waiting => {}
+        Some(rollout) if rollout.state == RolloutState::Progressing => {
+            (status.state, status.reason) = (CommitState::Progressing, "Progressing".to_owned());
+            status.message.clone_from(&rollout.message);
+        }
+        _ => {
+            (status.state, status.reason) = (CommitState::Superseded, "Superseded".to_owned());
+            status.message = format!("{} took its place", head.short());
+            status.problems = Vec::new();
+        }
+    }
+}
+
+/// Gives the rollouts that are rolled back together with a failed one its result.
+fn share_failures(view: &View, source: &str, judged: &mut BTreeMap<CommitId, CommitStatus>) {
+    let mut shared = Vec::new();
+    for (bad, status) in judged.iter().filter(|(_, status)| rollout::awaits_rollback(status)) {
+        let commits = status.failure.iter().flat_map(|failure| &failure.commits);
+        let others = commits.filter_map(|id| CommitId::parse(id)).filter(|id| id != bad);
+        shared.extend(others.map(|id| (id, bad.clone())));
+    }
+    for (id, bad) in shared {
+        // A rollout that has ended is superseded already.
+        let Some(status) = judged.get_mut(&id).filter(|status| rollout::is_open(status)) else {
+            continue;
+        };
+        if let Some(rollout) = &mut status.rollout {
+            (rollout.state, rollout.message) = (RolloutState::Superseded, String::new());
+            rollout.superseded_by = Some(bad.to_string());
+        }
+        if let Some(head) = view.head_of(source) {
+            supersede(status, &head.commit);
+        }
+    }
+}
+
+/// Whether the state of a failed commit's revert depends on the running commit.
+fn follows_head(
+    name: &CommitName,
+    status: &CommitStatus,
+    pending: Option<&UnpushedCommits>,
+) -> bool {
+    status.failure.as_ref().is_some_and(|failure| {
+        failure.revert == RevertState::Due
+            || rollout::awaits_rollback(status)
+            || pending.is_some_and(|pending| RevertOutcome::of(pending, &name.id).is_some())
+    })
+}
+
+/// The commands that record what became of the revert of a failed commit.
+fn follow_revert(
+    view: &View,
+    bad: &CommitName,
+    status: &CommitStatus,
+    head: &Head,
+) -> Vec<Command> {
+    let pending = unpushed::of(view, &bad.source);
+    let outcome = match pending.and_then(|pending| RevertOutcome::of(pending, &bad.id)) {
+        Some(outcome) => outcome,
+        None if rollout::awaits_rollback(status) => return Vec::new(),
+        None => RevertOutcome::overtaken(&head.commit),
+    };
+    let mut batch = Batch::default();
+    let note = failure::settle(view, bad, outcome, &mut batch);
+    batch.into_commands().into_iter().chain(note).collect()
+}
+
+/// Deletes a commit of a source that is no longer followed, and its revert.
+fn let_go(view: &View, object: &Object, name: &CommitName) -> ReconcileResult {
+    let due = view.due_reverts().filter(|(_, bad)| *bad == name);
+    let mut commands: Vec<Command> = due.map(|(id, _)| Command::Done(id)).collect();
+    let mut batch = Batch::default();
+    batch.delete(object);
+    unpushed::unused_packs(view, &name.source).for_each(|pack| batch.delete(pack));
+    let mut plan = batch.into_result(None);
+    commands.append(&mut plan.commands);
+    ReconcileResult { commands, ..plan }
+}
+
+/// Deletes the oldest commits of a source above the limit; their notes in Git stay. The oldest
+/// remaining commit keeps their counts for the metrics.
+fn forget(view: &View, head: &CommitName, batch: &mut Batch) {
+    let commits = || view.commits_of(&head.source);
+    let source = view.get::<GitSource>("", &head.source);
+    let most = match source.and_then(GitSource::parent) {
+        _ if head.is_main() => COMMITS_MAX,
+        Some(_) => UNIT_COMMITS_MAX,
+        None => GUEST_COMMITS_MAX,
+    };
+    let surplus = commits().count().saturating_sub(most);
+    if surplus == 0 {
+        return;
+    }
+    let pending = unpushed::of(view, &head.source);
+    let is_needed = |name: &CommitName, status: &CommitStatus| {
+        name == head || rollout::is_open(status) || follows_head(name, status, pending)
+    };
+    let old = commits().filter(|(name, _, commit)| !is_needed(name, &commit.status));
+    let mut old: Vec<&Object> = old.map(|(_, object, _)| object).collect();
+    old.sort_by_key(|o| (o.meta().creation_timestamp.clone(), o.revision()));
+    let (gone, stay) = old.split_at(surplus.min(old.len().saturating_sub(1)));
+    gone.iter().for_each(|o| batch.delete(o));
+    let Some((object, commit)) = stay.first().and_then(|o| Some((o, o.view::<Commit>()?))) else {
+        return;
+    };
+    let mut status = commit.status.clone();
+    let mut before = status.before.take().unwrap_or_default();
+    let forgotten = gone.iter().filter_map(|o| o.view::<Commit>());
+    forgotten.for_each(|commit| before.add(&commit.status));
+    status.before = Some(before);
+    batch.status(object, &status);
+}
+
+/// Updates the status of the running commit from the health of all `count` workloads of its source;
+/// returns the time of the next check.
+fn judge_health(
+    id: &CommitId,
+    head: &Head,
+    status: &mut CommitStatus,
+    unready: &[Unready],
+    count: usize,
+    inputs: &Inputs<'_>,
+) -> Option<Timestamp> {
+    let Some(first) = unready.first() else {
+        heal(status, count, inputs.now);
+        return None;
+    };
+    let was_healthy = status.timings.healthy_at.is_some();
+    let deadline = Some(rollout_status::deadline(status, head.at, inputs)).filter(|_| !was_healthy);
+    let is_late = deadline.is_some_and(|deadline| deadline <= inputs.now);
+    // A workload in a rollout has that rollout's time, and its failure is that commit's.
+    let settled = || unready.iter().filter(|u| u.membership.is_none()).map(|u| &u.waiting);
+    let down_at = |since| inputs.after(since, AWAY_SECONDS);
+    let down = settled().find(|w| w.away_since.is_some_and(|since| down_at(since) <= inputs.now));
+    let failed = settled().find(|waiting| waiting.failed);
+    let own = unready.iter().find(|u| u.membership.as_ref().is_some_and(|m| m.owner == *id));
+    let cause = down.or(failed).unwrap_or(&own.unwrap_or(first).waiting);
+    if down.is_some() || failed.is_some() || is_late || status.state == CommitState::Degraded {
+        if status.state != CommitState::Degraded {
+            status.reason = match failed {
+                Some(failed) => failed.reason.clone(),
+                None if down.is_some() => "Unavailable".to_owned(),
+                None => "DeadlineExceeded".to_owned(),
+            };
+        }
+        // The commit may still be the one that repairs a workload that is down.
+        if failed.is_some() || is_late || was_healthy {
+            status.timings.failed_at.get_or_insert(inputs.now.0);
+        }
+        status.state = CommitState::Degraded;
+        status.message = with_more(&cause.problem.message, unready.len());
+        let others = unready.iter().map(|u| &u.waiting).filter(|waiting| waiting.key != cause.key);
+        let problems = [cause].into_iter().chain(others).map(|waiting| waiting.problem.clone());
+        status.problems = problems.take(PROBLEMS_MAX).collect();
+        return deadline.filter(|_| status.timings.failed_at.is_none());
+    }
+    if !was_healthy {
+        (status.state, status.reason) = (CommitState::Progressing, "Progressing".to_owned());
+        let ready = count - unready.len();
+        status.message =
+            format!("{ready} of {count} workloads are ready; {}", cause.problem.message);
+    } else {
+        // The state stays for a while, but the count must be true.
+        let unavailable = unready.iter().filter(|u| u.waiting.away_since.is_some()).count();
+        status.message = ready_message(count - unavailable, count);
+    }
+    settled().filter_map(|waiting| waiting.away_since).map(down_at).chain(deadline).min()
+}
+
+fn ready_message(ready: usize, count: usize) -> String {
+    match count {
+        _ if ready < count => format!("{ready} of {count} workloads are ready"),
+        1 => "1 workload is ready".to_owned(),
+        _ => format!("{count} workloads are ready"),
+    }
+}
+
+fn heal(status: &mut CommitStatus, count: usize, now: Timestamp) {
+    status.state = CommitState::Healthy;
+    status.reason = "Healthy".to_owned();
+    status.message = ready_message(count, count);
+    status.problems = Vec::new();
+    status.timings.healthy_at.get_or_insert(now.0);
+    if let Some(rollout) = &mut status.rollout {
+        (rollout.state, rollout.message) = (RolloutState::Complete, String::new());
+    }
+}

@@ -1,0 +1,71 @@
+//! Collects what is known about failed workloads, for the message of their revert.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
+use model::{Key, Object, Problem};
+use state::View;
+
+use crate::health::newest_pods;
+
+/// Most lines of evidence for a failure: people must be able to read the revert.
+const EVIDENCE_MAX: usize = 20;
+
+/// Most pods of one workload that give evidence, because they fail in the same way.
+const PODS_MAX: usize = 2;
+
+/// The evidence of a failure: the problems of the workloads, the ends of their containers, and the
+/// warnings about their pods.
+pub(crate) fn evidence(view: &View, failed: &[(&Key, &Problem)]) -> Vec<String> {
+    let mut lines: Vec<String> = failed.iter().map(|(_, problem)| problem.to_string()).collect();
+    for object in failed.iter().filter_map(|(key, _)| view.object(key)) {
+        for pod in newest_pods(view, object).into_iter().take(PODS_MAX) {
+            lines.extend(endings(pod));
+            lines.extend(warnings(view, pod));
+        }
+    }
+    let mut seen = BTreeSet::new();
+    lines.retain(|line| seen.insert(line.clone()));
+    lines.truncate(EVIDENCE_MAX);
+    lines
+}
+
+/// The ends of a pod's containers.
+fn endings(object: &Object) -> Vec<String> {
+    let status = object.view::<Pod>().and_then(|pod| pod.status.clone()).unwrap_or_default();
+    let inits = status.init_container_statuses.into_iter().flatten();
+    let all = inits.chain(status.container_statuses.into_iter().flatten());
+    all.filter_map(|container| ending(&object.key().name, &container)).collect()
+}
+
+fn ending(pod: &str, container: &ContainerStatus) -> Option<String> {
+    let ended = |state: &Option<k8s_openapi::api::core::v1::ContainerState>| {
+        state.as_ref().and_then(|s| s.terminated.clone())
+    };
+    let ended = ended(&container.state).or_else(|| ended(&container.last_state))?;
+    let words = ended.message.unwrap_or_default();
+    let words = if words.is_empty() { words } else { format!(": {}", words.trim_end()) };
+    Some(format!(
+        "pod {pod}, container {}: exit code {}, restarted {} times{words}",
+        container.name, ended.exit_code, container.restart_count
+    ))
+}
+
+/// The warnings about a pod.
+fn warnings(view: &View, pod: &Object) -> Vec<String> {
+    let about = |event: &Event| {
+        event.type_.as_deref() == Some("Warning")
+            && event.involved_object.uid.as_deref() == Some(pod.uid())
+    };
+    let line = |event: &Event| {
+        let often = match event.count.unwrap_or(1) {
+            1 => String::new(),
+            n => format!(" ({n} times)"),
+        };
+        let reason = event.reason.as_deref().unwrap_or_default();
+        let message = event.message.as_deref().unwrap_or_default();
+        format!("pod {}: {reason}: {message}{often}", pod.key().name)
+    };
+    let namespace = Some(pod.key().namespace.as_str());
+    view.list::<Event>(namespace).filter(|(_, e)| about(e)).map(|(_, e)| line(e)).collect()
+}

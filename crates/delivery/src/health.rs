@@ -1,0 +1,111 @@
+//! The workloads of a source that are not at their desired state. The crate `health` judges each
+//! workload; this module adds what only a commit knows: its files, its hooks, and the objects that
+//! it has but the cluster lacks.
+
+use controller_core::{pods, revisions, revisions::REVISION};
+use health::Shortfall;
+pub(crate) use health::{has_pods, newest_pods};
+use k8s_openapi::api::{
+    apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
+    core::v1::Pod,
+};
+use kinds::{HookPhase, order};
+use model::{Key, Object, Problem, Timestamp};
+use state::{Ending, View};
+
+/// The pods of a workload's newest version.
+pub(crate) fn version<'a>(view: &'a View, object: &'a Object) -> Vec<&'a Object> {
+    if object.key().is::<StatefulSet>() || object.key().is::<DaemonSet>() {
+        let mut pods = newest_pods(view, object);
+        pods.retain(|pod| revisions::is_newest(view, object, pod));
+        return pods;
+    }
+    if !object.key().is::<Deployment>() {
+        return newest_pods(view, object);
+    }
+    let sets = view.owned_by(object.uid()).filter(|o| o.key().is::<ReplicaSet>());
+    let sets = sets.map(|set| (set, newest_pods(view, set)));
+    // The pods are checked first: most sets have none, and reading the revision means decoding the
+    // set.
+    let is_newest = |set: &Object| set.annotation(REVISION) == object.annotation(REVISION);
+    let newest = sets.filter(|(set, pods)| !pods.is_empty() && is_newest(set));
+    newest.flat_map(|(_, pods)| pods).collect()
+}
+
+/// The workloads that are not at their desired state, and the number of all workloads.
+pub(crate) struct HealthSummary {
+    pub(crate) count: usize,
+    pub(crate) waiting: Vec<Waiting>,
+}
+
+/// One workload that is not at its desired state.
+pub(crate) struct Waiting {
+    pub(crate) key: Key,
+    /// Whether the workload will not become ready by itself.
+    pub(crate) failed: bool,
+    pub(crate) reason: String,
+    /// The time since which the workload has had fewer available pods than it needs.
+    pub(crate) away_since: Option<Timestamp>,
+    pub(crate) problem: Problem,
+}
+
+/// Checks all workloads of a source. Objects without a state of their own are at their desired
+/// state as soon as they are stored.
+pub(crate) fn health_summary(view: &View, source: &str) -> HealthSummary {
+    let mut summary = HealthSummary { count: 0, waiting: Vec::new() };
+    let head = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
+    let ran = head.is_some_and(|commit| commit.status.timings.healthy_at.is_some());
+    for kind in kinds::workloads() {
+        let all = view.origins_of(&kind);
+        for (key, origin) in all.filter(|(_, origin)| origin.source == source) {
+            let hook = view.object(key).filter(|_| view.is_hook(key));
+            let hook = hook.and_then(|object| order(object).hook);
+            if hook.is_some_and(|hook| hook.phase == HookPhase::SyncFail) {
+                continue;
+            }
+            // Hooks count only until the commit is healthy.
+            let shortfall = shortfall(view, key).filter(|_| hook.is_none() || !ran);
+            // A hook that failed for a commit that was rolled back is neither awaited nor ready.
+            let ending = hook.and_then(|_| Ending::of(view.object(key)?));
+            summary.count += usize::from(shortfall.is_some() || ending != Some(Ending::Failed));
+            if let Some(health) = shortfall {
+                let what = hook.map(|hook| format!("{} hook ", hook.phase.as_str()));
+                let message = format!("{}{key}: {}", what.unwrap_or_default(), health.text);
+                let (file, line) = (origin.file.clone(), origin.line);
+                summary.waiting.push(Waiting {
+                    key: key.clone(),
+                    failed: health.failed,
+                    reason: health.reason,
+                    away_since: health.unavailable_since,
+                    problem: Problem { file, line, field: String::new(), message },
+                });
+            }
+        }
+    }
+    summary
+}
+
+/// Whether an object exists and is at its desired state.
+pub(crate) fn is_current(view: &View, key: &Key) -> bool {
+    shortfall(view, key).is_none()
+}
+
+fn shortfall(view: &View, key: &Key) -> Option<Shortfall> {
+    if let Some(ending) = view.origin(key).and_then(|origin| origin.ended) {
+        return (ending == Ending::Failed).then(|| Shortfall::failure("Failed", "has failed"));
+    }
+    let Some(object) = view.object(key) else {
+        let text = "is not there: it was deleted and the commit still has it";
+        let unavailable_since = Some(Timestamp(0));
+        return Some(Shortfall { unavailable_since, ..Shortfall::in_progress(text) });
+    };
+    let shortfall = health::shortfall(view, object);
+    if !view.is_hook(key) || order(object).hook.is_none() {
+        return shortfall;
+    }
+    // A hook has to end, and is never unavailable.
+    let is_running = object.view::<Pod>().is_some_and(|pod| pods::phase(pod) != "Succeeded");
+    let shortfall =
+        shortfall.or_else(|| is_running.then(|| Shortfall::in_progress("has not ended")))?;
+    Some(Shortfall { unavailable_since: None, ..shortfall })
+}

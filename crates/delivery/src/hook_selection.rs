@@ -1,0 +1,100 @@
+//! Decides which hooks a commit runs.
+
+use std::collections::BTreeSet;
+
+use kinds::{CommitPurpose, HookPhase};
+use model::{Key, Object};
+use state::{DesiredObject, Ending, View};
+
+use crate::{candidate::hook, health, order, rollout, template};
+
+/// The hooks among `wanted` that a commit writes.
+///
+/// A change runs the hooks if it changes an object in their scope, and not only the object's file
+/// or line. An operational write leaves them alone. A rollback runs none: it marks them as done, so
+/// that nothing waits for the hooks of the failed commit, and lets its `SyncFail` hooks finish.
+///
+/// Two exceptions protect migrations: a change does not interrupt a running `PreSync` hook, and a
+/// rollback does not release the workloads of another commit that wait for one.
+pub(crate) fn select(
+    view: &View,
+    purpose: CommitPurpose,
+    wanted: &mut [DesiredObject],
+    deletes: &mut Vec<Key>,
+) -> BTreeSet<Key> {
+    if purpose == CommitPurpose::Rollback {
+        deletes.retain(|key| !is_running_after_failure(view, key));
+    }
+    let mut hooks = BTreeSet::new();
+    if purpose == CommitPurpose::Operation || !wanted.iter().any(|d| hook(d).is_some()) {
+        return hooks;
+    }
+    let changed = wanted.iter().filter(|desired| is_new(view, desired)).map(|d| d.object.key());
+    let changed: BTreeSet<Key> = changed.chain(deletes.iter()).cloned().collect();
+    let namespaces: BTreeSet<_> = changed.iter().map(|key| &key.namespace).collect();
+    for desired in wanted.iter_mut().filter(|_| !namespaces.is_empty()) {
+        let Some(hook) = hook(desired) else { continue };
+        let key = desired.object.key().clone();
+        let is_unchanged = !changed.contains(&key);
+        let is_migration = is_unchanged && hook.phase == HookPhase::PreSync;
+        if purpose == CommitPurpose::Rollback {
+            if is_unchanged && runs_for_another_commit(view, &key)
+                || is_migration && is_still_awaited(view, &key, &changed)
+            {
+                continue;
+            }
+            desired.origin.ended = Some(Ending::Succeeded);
+        } else if hook.is_namespaced && !namespaces.contains(&key.namespace)
+            || is_migration && keeps_running(view, &key, &changed)
+        {
+            continue;
+        }
+        hooks.insert(key);
+    }
+    hooks
+}
+
+fn is_new(view: &View, desired: &DesiredObject) -> bool {
+    let key = desired.object.key();
+    let is_unchanged = view.origin(key).is_some_and(|o| o.has_same_manifest(&desired.origin));
+    let is_done = view.origin(key).is_some_and(|o| o.ended.is_some());
+    !is_unchanged || !is_done && view.object(key).is_none_or(Object::is_terminating)
+}
+
+/// Whether a hook runs for an open rollout, and refers to no configuration among `changed`.
+fn keeps_running(view: &View, key: &Key, changed: &BTreeSet<Key>) -> bool {
+    let commit = view.origin(key).and_then(|o| view.commit_of(&o.source, o.rollouts.last()?));
+    let Some(live) = view.object(key).filter(|live| Ending::of(live).is_none()) else {
+        return false;
+    };
+    commit.is_some_and(|commit| rollout::is_open(&commit.status))
+        && !template::configuration(live).iter().any(|used| changed.contains(used))
+}
+
+/// Whether a hook has not succeeded, and holds back a workload that is not among `changed`.
+fn is_still_awaited(view: &View, key: &Key, changed: &BTreeSet<Key>) -> bool {
+    let Some(origin) = view.origin(key).filter(|_| !health::is_current(view, key)) else {
+        return false;
+    };
+    order::workloads(view)
+        .filter(|other| !view.is_hook(other) && !changed.contains(other))
+        .filter(|other| view.origin_in(&origin.source, other).is_some())
+        .filter_map(|other| view.object(other))
+        .any(|workload| order::hold_back(view, workload).is_some())
+}
+
+/// Whether a hook belongs to a rollout that is still in progress, and not to the failed one.
+fn runs_for_another_commit(view: &View, key: &Key) -> bool {
+    let Some(origin) = view.origin(key) else { return false };
+    let commit = origin.rollouts.last().and_then(|id| view.commit_of(&origin.source, id));
+    commit.is_some_and(|commit| {
+        rollout::is_open(&commit.status)
+            // A person rolls back the running commit; the cluster, a commit that has failed.
+            && view.due_reverts().any(|(_, bad)| bad.source == origin.source)
+    })
+}
+
+fn is_running_after_failure(view: &View, key: &Key) -> bool {
+    let live = view.object(key).filter(|live| Ending::of(live).is_none());
+    live.and_then(|live| kinds::order(live).hook).is_some_and(|h| h.phase == HookPhase::SyncFail)
+}

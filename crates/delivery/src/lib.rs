@@ -1,0 +1,55 @@
+//! The life of a commit: it is accepted or refused as a whole, followed until it is healthy, and
+//! reverted when it fails.
+//!
+//! In: a rendered commit or Git's facts of a source, and a View. Out: the commands that make a
+//! commit the head, the state of each [`Commit`], and the notes and notices to send. Called by the
+//! loops of `server`; the work queue of `controllers` calls the controllers. Never here: reading
+//! Git, running pods.
+
+pub mod approval;
+pub mod candidate;
+pub mod commit;
+mod commit_conditions;
+pub mod commit_policy;
+mod commit_timings;
+mod deadline;
+mod deletion;
+pub mod drift;
+mod evidence;
+pub mod failure;
+pub mod freeze;
+pub mod health;
+pub mod hook;
+mod hook_selection;
+pub mod hopeless;
+mod ingress_class;
+pub mod intake;
+pub mod notices;
+pub mod order;
+pub mod purpose;
+mod removal_parts;
+pub mod repository;
+mod revert;
+mod revert_safety;
+pub mod rollback;
+pub mod rollback_preview;
+pub mod rollout;
+mod rollout_status;
+pub mod side_effects;
+pub mod signatures;
+mod source_account;
+pub mod source_order;
+pub mod source_policy;
+pub mod status_push;
+pub mod storage;
+mod template;
+pub mod units;
+pub mod unpushed;
+
+use kinds::Commit;
+use model::{CommitName, Key};
+
+/// The key of a commit's object.
+fn key_of(name: &CommitName) -> Key {
+    Key::of::<Commit>("", &name.to_string())
+}

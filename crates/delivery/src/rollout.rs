@@ -1,0 +1,185 @@
+//! Which rollout a workload belongs to.
+//!
+//! The [`Origin`] of a workload lists the commits that changed its pod template since it was last
+//! ready; that of a ConfigMap or Secret, the commits that changed its data. The newest of these
+//! commits is judged by the workload, and all of them are at fault if it fails.
+
+use std::collections::BTreeSet;
+
+use controller_core::pods;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
+use kinds::{Commit, CommitPurpose, CommitStatus, RevertState, RolloutState};
+use model::{CommitId, Key, Object};
+use state::{DesiredObject, Origin, View};
+
+use crate::{health, template};
+
+/// Most commits that an object lists; older ones are not reverted with it.
+const COMMITS_MAX: usize = 16;
+
+/// The list for the [`Origin`] of an object that a commit with this purpose writes.
+pub fn assign(view: &View, desired: &DesiredObject, purpose: CommitPurpose) -> Box<[CommitId]> {
+    let (key, new) = (desired.object.key(), &desired.origin);
+    let before = view.origin_in(&new.source, key);
+    let earlier = before.map(|origin| &*origin.rollouts).unwrap_or_default();
+    if !is_rolled_out(view, desired, before) {
+        return earlier.into();
+    }
+    let is_unfinished = |id: &&CommitId| {
+        view.commit_of(&new.source, id).is_some_and(|commit| is_unfinished(&commit.status))
+    };
+    let is_ready = || kinds::is_workload(key) && health::is_current(view, key);
+    let mut commits: Vec<CommitId> = match purpose {
+        CommitPurpose::Rollback => Vec::new(),
+        _ if earlier.is_empty() || is_ready() => Vec::new(),
+        _ => {
+            earlier.iter().rev().take_while(is_unfinished).take(COMMITS_MAX - 1).cloned().collect()
+        }
+    };
+    commits.retain(|id| *id != new.commit);
+    commits.reverse();
+    // A restart does not take a workload out of the rollout that it is in.
+    if purpose != CommitPurpose::Operation || commits.is_empty() {
+        commits.push(new.commit.clone());
+    }
+    commits.into()
+}
+
+/// Whether writing an object starts a rollout.
+fn is_rolled_out(view: &View, desired: &DesiredObject, before: Option<&Origin>) -> bool {
+    let key = desired.object.key();
+    let live = view.object(key).filter(|live| !live.is_terminating());
+    if kinds::order(&desired.object).hook.is_some() {
+        return desired.origin.ended.is_none();
+    }
+    if live.is_some() && before.is_some_and(|origin| origin.has_same_manifest(&desired.origin)) {
+        return false;
+    }
+    if kinds::is_workload(key) {
+        return live.is_none_or(|live| template::starts_rollout(live, &desired.object));
+    }
+    // All workloads of a first commit are in its rollout anyway.
+    let is_configuration = key.is::<ConfigMap>() || key.is::<Secret>();
+    if !is_configuration || view.head_of(&desired.origin.source).is_none() {
+        return false;
+    }
+    live.is_none_or(|live| {
+        let (live, new) = (live.value(), desired.object.value());
+        ["data", "binaryData"].iter().any(|field| live.get(field) != new.get(field))
+    })
+}
+
+/// Whether the changes of a commit have neither been rolled out successfully nor rolled back.
+fn is_unfinished(status: &CommitStatus) -> bool {
+    let is_rolled_back = status.failure.is_some() && !awaits_rollback(status);
+    let rollout = status.rollout.as_ref().filter(|_| !is_rolled_back);
+    rollout.is_some_and(|r| r.purpose == CommitPurpose::Change && r.state != RolloutState::Complete)
+}
+
+/// Whether the rollout of a commit failed, and its rollback has not been applied yet.
+pub(crate) fn awaits_rollback(status: &CommitStatus) -> bool {
+    status.failure.as_ref().is_some_and(|failure| {
+        let is_open = match failure.revert {
+            RevertState::Due => true,
+            RevertState::Held => failure.why.is_empty() && status.rollout.is_some(),
+            _ => false,
+        };
+        is_open && failure.commit.is_none()
+    })
+}
+
+/// Whether a commit was admitted as an operational write.
+pub(crate) fn is_operation(commit: &Commit) -> bool {
+    commit.status.rollout.as_ref().is_some_and(|r| r.purpose == CommitPurpose::Operation)
+}
+
+/// Whether the rollout of a commit has no result yet.
+pub(crate) fn is_open(status: &CommitStatus) -> bool {
+    status.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Progressing)
+}
+
+/// The rollout that a workload belongs to.
+#[derive(Clone, Debug)]
+pub(crate) struct Membership {
+    /// The commit that is judged by the workload.
+    pub(crate) owner: CommitId,
+    /// All commits that changed the workload or its configuration since it was last ready.
+    pub(crate) commits: BTreeSet<CommitId>,
+    /// Whether these commits changed only the configuration.
+    pub(crate) is_by_configuration: bool,
+}
+
+/// The rollout in progress that a workload of a source belongs to, or the failed one that is about
+/// to be rolled back.
+pub(crate) fn membership(view: &View, source: &str, key: &Key) -> Option<Membership> {
+    let active = |key: &Key| {
+        let commits = &view.origin_in(source, key)?.rollouts;
+        let status = &view.commit_of(source, commits.last()?)?.status;
+        (is_open(status) || awaits_rollback(status))
+            .then_some((status.timings.admitted_at, commits))
+    };
+    let own = active(key);
+    let configuration = view.object(key).map(template::configuration).unwrap_or_default();
+    let lists: Vec<_> = own.into_iter().chain(configuration.iter().filter_map(active)).collect();
+    let (_, newest) = lists.iter().max_by_key(|(admitted_at, _)| *admitted_at)?;
+    Some(Membership {
+        owner: newest.last()?.clone(),
+        commits: lists.iter().flat_map(|(_, commits)| commits.iter().cloned()).collect(),
+        is_by_configuration: own.is_none(),
+    })
+}
+
+/// Whether a workload mounts a PersistentVolumeClaim and has a ready pod with the images and
+/// commands of its template, which may have converted the data.
+pub(crate) fn is_upgraded(view: &View, workload: &Object) -> bool {
+    if !template::has_claims(workload) {
+        return false;
+    }
+    let Some(wanted) = template::pod_spec(workload) else { return false };
+    let is_new = |pod: &Pod| {
+        pod.spec.as_ref().is_some_and(|spec| template::runs_same_program(&wanted, spec))
+    };
+    let all = health::newest_pods(view, workload).into_iter().filter_map(Object::view::<Pod>);
+    all.filter(|pod| pods::is_ready(pod)).any(is_new)
+}
+
+/// What the order of a workload depends on in its rollout.
+pub(crate) struct RolloutOrder<'a> {
+    admitted_at: Option<i64>,
+    /// The hooks that have succeeded for the rollout.
+    succeeded: &'a [String],
+}
+
+impl RolloutOrder<'_> {
+    /// Whether the rollout waits for a hook: not when it has succeeded for this rollout, and not
+    /// when it runs only for later commits.
+    pub(crate) fn awaits(&self, view: &View, hook: &Key) -> bool {
+        let first = view.origin(hook).and_then(|o| view.commit_of(&o.source, o.rollouts.first()?));
+        let is_later = first.is_some_and(|c| c.status.timings.admitted_at > self.admitted_at);
+        !is_later && !self.succeeded.contains(&hook.to_path())
+    }
+}
+
+/// The rollout whose order a workload must follow: its hooks, waves and dependencies. `None` once
+/// that rollout is over, so that the order never delays scaling, a rollback or a replaced pod.
+pub(crate) fn ordering<'a>(view: &'a View, origin: &Origin) -> Option<RolloutOrder<'a>> {
+    let has_been_healthy = |status: &CommitStatus| {
+        let mut all = view.commits_of(&origin.source).map(|(.., commit)| &commit.status.timings);
+        status.timings.healthy_at.is_some()
+            || all.any(|timings| timings.healthy_at > status.timings.admitted_at)
+    };
+    origin.rollouts.last().into_iter().chain([&origin.commit]).find_map(|id| {
+        let status = &view.commit_of(&origin.source, id)?.status;
+        let order = |succeeded| RolloutOrder { admitted_at: status.timings.admitted_at, succeeded };
+        let Some(rollout) = &status.rollout else {
+            // An earlier release admitted the commit.
+            return (!has_been_healthy(status)).then(|| order(&[]));
+        };
+        let is_ordered = match rollout.state {
+            RolloutState::Progressing => true,
+            RolloutState::Failed => is_unfinished(status) && !has_been_healthy(status),
+            RolloutState::Complete | RolloutState::Superseded => false,
+        };
+        (is_ordered && rollout.purpose == CommitPurpose::Change).then(|| order(&rollout.hooks))
+    })
+}

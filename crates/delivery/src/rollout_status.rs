@@ -1,0 +1,185 @@
+//! Judges the rollout of a commit by the workloads and hooks that belong to it.
+
+use controller_core::{Inputs, condition::WAITING};
+use kinds::{
+    CommitPurpose, CommitRollout, CommitState, CommitStatus, HookPhase, OnFailure, RolloutState,
+};
+use model::{CommitId, CommitName, Key, Object, Timestamp};
+use state::{Ending, View};
+
+use crate::{
+    failure,
+    failure::FailedWorkload,
+    health::{Waiting, has_pods, version},
+    hopeless,
+    hopeless::Outlook,
+    rollout,
+    rollout::Membership,
+};
+
+/// Most workloads that a rollout records as upgraded; for further ones, a rollback sees only the
+/// pods that are ready at its time.
+const UPGRADED_MAX: usize = 1000;
+
+/// A workload that is not ready, and the rollout that it belongs to.
+pub(crate) struct Unready {
+    pub(crate) waiting: Waiting,
+    pub(crate) membership: Option<Membership>,
+}
+
+/// The end of a commit's time to become healthy.
+pub(crate) fn deadline(status: &CommitStatus, since: Timestamp, inputs: &Inputs<'_>) -> Timestamp {
+    let seconds = status.deadline_seconds.unwrap_or(inputs.timing.commit_deadline_seconds);
+    inputs.after_leader(status.timings.admitted_at.map_or(since, Timestamp), seconds)
+}
+
+/// Updates the status of a commit whose rollout is in progress; returns the time of the next check.
+pub(crate) fn judge(
+    view: &View,
+    name: &CommitName,
+    status: &mut CommitStatus,
+    unready: &[Unready],
+    inputs: &Inputs<'_>,
+) -> Option<Timestamp> {
+    let deadline = deadline(status, inputs.now, inputs);
+    let rollout = status.rollout.as_mut()?;
+    let mut members = Vec::new();
+    for Unready { waiting, membership } in unready {
+        match membership {
+            Some(member) if member.owner == name.id => members.push((waiting, member)),
+            Some(member) if member.commits.contains(&name.id) => {
+                rollout.superseded_by = Some(member.owner.to_string());
+            }
+            _ => {}
+        }
+    }
+    record_hooks(view, name, rollout);
+    let Some((first, _)) = members.first() else {
+        let is_superseded = rollout.superseded_by.is_some();
+        rollout.state =
+            if is_superseded { RolloutState::Superseded } else { RolloutState::Complete };
+        rollout.message = String::new();
+        return None;
+    };
+    record_upgrades(view, name, rollout);
+    let (mut failed, mut wake_at) = (Vec::new(), deadline);
+    // A workload may have failed before its configuration was changed, perhaps to repair it.
+    for (waiting, membership) in members.iter().filter(|(_, member)| !member.is_by_configuration) {
+        match early_failure(view, waiting, membership, inputs) {
+            Ok(workload) => failed.push(workload),
+            Err(at) => wake_at = at.map_or(wake_at, |at| at.min(wake_at)),
+        }
+    }
+    if failed.is_empty() && deadline <= inputs.now {
+        // A workload that only waits for others has not failed itself.
+        let is_stuck = members.iter().any(|(waiting, _)| waiting.reason != WAITING);
+        let late = members.iter().filter(|(waiting, _)| !is_stuck || waiting.reason != WAITING);
+        failed =
+            late.map(|(w, member)| FailedWorkload::new(w, member, "DeadlineExceeded")).collect();
+    }
+    if failed.is_empty() {
+        rollout.message = with_more(&first.problem.message, members.len());
+        return Some(wake_at);
+    }
+    fail(view, name, status, &failed, members.len(), inputs.now);
+    None
+}
+
+/// A message about the first of `count` workloads.
+pub(crate) fn with_more(message: &str, count: usize) -> String {
+    match count {
+        0 | 1 => message.to_owned(),
+        count => format!("{message} (and {} more)", count - 1),
+    }
+}
+
+/// The failure of a workload that will not become ready, or else the time of its next check.
+fn early_failure<'a>(
+    view: &View,
+    waiting: &'a Waiting,
+    membership: &'a Membership,
+    inputs: &Inputs<'_>,
+) -> Result<FailedWorkload<'a>, Option<Timestamp>> {
+    if waiting.failed {
+        return Ok(FailedWorkload::new(waiting, membership, &waiting.reason));
+    }
+    // Until its controller has started the rollout, the pods are those of the version before.
+    let has_started =
+        |object: &&Object| waiting.reason != WAITING && has_pods(object, i64::MAX) != Some(false);
+    let object = view.object(&waiting.key).filter(has_started).ok_or(None)?;
+    match hopeless::outlook(view, &version(view, object), inputs) {
+        Outlook::Open(at) => Err(at),
+        Outlook::Hopeless { reason, text } => {
+            let mut workload = FailedWorkload::new(waiting, membership, &reason);
+            workload.problem.message += &format!("; {text}");
+            Ok(workload)
+        }
+    }
+}
+
+fn fail(
+    view: &View,
+    name: &CommitName,
+    status: &mut CommitStatus,
+    failed: &[FailedWorkload<'_>],
+    unready: usize,
+    now: Timestamp,
+) {
+    let (Some(first), Some(rollout)) = (failed.first(), &mut status.rollout) else { return };
+    rollout.state = RolloutState::Failed;
+    rollout.message = with_more(&first.problem.message, unready);
+    let may_revert = rollout.purpose == CommitPurpose::Change;
+    let has_base = rollout.base.is_some();
+    status.state = CommitState::Degraded;
+    status.reason.clone_from(&first.reason);
+    status.message.clone_from(&rollout.message);
+    let problems = failed.iter().map(|workload| workload.problem.clone());
+    status.problems = problems.take(failure::PROBLEMS_MAX).collect();
+    status.timings.failed_at.get_or_insert(now.0);
+    status.failure = may_revert.then(|| failure::of(view, name, status, failed)).flatten();
+    if let Some(message) = failure::message(name, status) {
+        status.message = message;
+    } else if may_revert && has_base && failure::policy(view, name, status) != OnFailure::Ignore {
+        let why = "no failed workload has an earlier version that is known to work";
+        status.warnings.insert(0, failure::skipped(&name.id, why));
+    }
+}
+
+/// The objects of a source whose rollout includes a commit.
+fn is_of(view: &View, name: &CommitName, key: &Key) -> bool {
+    view.origin_in(&name.source, key).is_some_and(|origin| origin.rollouts.contains(&name.id))
+}
+
+fn record_hooks(view: &View, name: &CommitName, rollout: &mut CommitRollout) {
+    for key in view.hooks().filter(|key| is_of(view, name, key)) {
+        let object = view.object(key);
+        let hook = object.map(|object| kinds::order(object).hook);
+        let is_other = hook.is_some_and(|hook| hook.is_none_or(|h| h.phase == HookPhase::SyncFail));
+        let ending = object.map_or_else(|| view.origin(key)?.ended, Ending::of);
+        if ending == Some(Ending::Succeeded) && !is_other && !rollout.hooks.contains(&key.to_path())
+        {
+            rollout.hooks.push(key.to_path());
+        }
+    }
+}
+
+fn record_upgrades(view: &View, name: &CommitName, rollout: &mut CommitRollout) {
+    // The first commit of a source cannot be rolled back.
+    if rollout.base.is_none() || rollout.purpose != CommitPurpose::Change {
+        return;
+    }
+    let is_newest = |commits: &[CommitId]| commits.last() == Some(&name.id);
+    for kind in kinds::workloads() {
+        let own = view
+            .origins_of(&kind)
+            .filter(|(_, o)| o.source == name.source && is_newest(&o.rollouts));
+        for object in own.filter_map(|(key, _)| view.object(key)) {
+            if rollout.upgraded.len() < UPGRADED_MAX && rollout::is_upgraded(view, object) {
+                let path = object.key().to_path();
+                if !rollout.upgraded.contains(&path) {
+                    rollout.upgraded.push(path);
+                }
+            }
+        }
+    }
+}

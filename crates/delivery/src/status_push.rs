@@ -1,0 +1,69 @@
+//! The condition of the main source that says why the remote refuses the status branch or notes.
+
+use controller_core::condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kinds::GitSource;
+use model::{Key, Object, ObjectError, Timestamp};
+use state::{Command, Expect, MAIN_SOURCE, Op, Part, View};
+
+/// The type of the condition, which exists only while it is false.
+const STATUS_PUSHED: &str = "StatusPushed";
+
+/// The write that records the remote's refusal, or removes the record when there is none; `None`
+/// when the source says so already.
+pub fn record(
+    view: &View,
+    refusal: Option<&str>,
+    now: Timestamp,
+) -> Result<Option<Command>, ObjectError> {
+    let Some(live) = view.object(&Key::of::<GitSource>("", MAIN_SOURCE)) else { return Ok(None) };
+    let Some(before) = live.view::<GitSource>() else { return Ok(None) };
+    let message =
+        refusal.map(|refusal| format!("the status branch and notes are not written: {refusal}"));
+    let known = before.status.conditions.iter().find(|c| c.type_ == STATUS_PUSHED);
+    if known.map(|known| &known.message) == message.as_ref() {
+        return Ok(None);
+    }
+    let mut source = before.clone();
+    let conditions = &mut source.status.conditions;
+    match message {
+        Some(message) => {
+            let refused = Condition {
+                type_: STATUS_PUSHED.to_owned(),
+                status: "False".to_owned(),
+                reason: "PushRefused".to_owned(),
+                message,
+                last_transition_time: now.to_time(),
+                observed_generation: None,
+            };
+            condition::set(conditions, refused);
+        }
+        None => conditions.retain(|c| c.type_ != STATUS_PUSHED),
+    }
+    let (object, expect) = (Object::of(&source)?, Expect::At(live.revision()));
+    Ok(Some(Command::Write(vec![Op::Put { object, expect, part: Part::Status }])))
+}
+
+#[cfg(test)]
+mod tests {
+    use testutil::{Cluster, FIRST};
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_written_once_and_removed_without_a_trace() {
+        let mut cluster = Cluster::web();
+        cluster.source(FIRST, true);
+        let mut reasons_after = |refusal| {
+            let write = record(cluster.state.view(), refusal, Timestamp(0)).unwrap()?;
+            cluster.run(write);
+            let source = cluster.state.view().get::<GitSource>("", MAIN_SOURCE).unwrap();
+            let reasons = source.status.conditions.iter().map(|c| c.reason.as_str());
+            Some(reasons.collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(reasons_after(None), None);
+        assert_eq!(reasons_after(Some("403")).as_deref(), Some("Fetched PushRefused"));
+        assert_eq!(reasons_after(Some("403")), None);
+        assert_eq!(reasons_after(None).as_deref(), Some("Fetched"));
+    }
+}

@@ -1,0 +1,318 @@
+//! Commits that the cluster runs before they are on the branch: rollbacks, and operational writes
+//! made while the branch could not take them (docs/adr/0075-unpushed-commits.md).
+//!
+//! The status of the running commit lists them, and Secrets hold their Git objects, so that any
+//! leader can push them. When the branch has moved, they are rebased; on a conflict, Git wins.
+
+use controller_core::batch::Batch;
+use k8s_openapi::{
+    ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+use kinds::{Commit, GitSource, RevertState, UnpushedCommit, UnpushedCommits};
+use model::{CommitId, CommitName, GroupKind, Key, Object, ObjectError, fnv1a};
+use state::{Command, Expect, NewEvent, Op, Part, View};
+
+use crate::{
+    failure,
+    failure::RETRY_TRAILER,
+    purpose, repository,
+    repository::{Repository, RepositoryError},
+};
+
+/// Most unpushed commits of one source. Every rebase repeats all of them.
+const COMMITS_MAX: usize = 100;
+
+/// Most bytes of a pack in one Secret, which must fit in a log entry when it is encoded.
+const PART_BYTES_MAX: usize = 256 << 10;
+
+/// The namespace of the Secrets with packs.
+const NAMESPACE: &str = "kube-system";
+
+/// The type of those Secrets.
+const PACK_TYPE: &str = "mainstay.io/unpushed-commits";
+
+/// The reason why commits stay unpushed although the remote answers.
+pub const BRANCH_NOT_RUNNING: &str = "the newest commit of the branch is rejected or held";
+
+/// The reporter of events.
+const REPORTER: &str = "commit-controller";
+
+/// The unpushed commits of a source.
+pub fn of<'a>(view: &'a View, source: &str) -> Option<&'a UnpushedCommits> {
+    view.commit_of(source, &view.head_of(source)?.commit)?.status.unpushed.as_ref()
+}
+
+/// The newest commit that a source runs and that came from its branch.
+pub fn base(view: &View, source: &str) -> Option<CommitId> {
+    match of(view, source) {
+        Some(unpushed) => CommitId::parse(&unpushed.base),
+        None => view.head_of(source).map(|head| head.commit.clone()),
+    }
+}
+
+/// The unpushed commits of a source after one more, which is a child of `parent`; `None` at the
+/// limit.
+pub fn extended(
+    view: &View,
+    source: &str,
+    parent: &CommitId,
+    commit: UnpushedCommit,
+) -> Option<UnpushedCommits> {
+    let first = || UnpushedCommits { base: parent.to_string(), ..UnpushedCommits::default() };
+    let mut all = of(view, source).cloned().unwrap_or_else(first);
+    all.commits.push(commit);
+    all.rejected = false;
+    (all.commits.len() <= COMMITS_MAX).then_some(all)
+}
+
+/// The reason why a source takes no further unpushed commit.
+pub fn too_many() -> String {
+    format!("{COMMITS_MAX} commits are not pushed yet: `mainstay status` says what keeps them back")
+}
+
+/// A push of unpushed commits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingPush {
+    /// The commit at which the branch is expected.
+    pub base: CommitId,
+    /// The newest commit to push.
+    pub commit: CommitId,
+    /// The branch on which a rollback is proposed if the followed branch rejects it.
+    pub proposal: Option<String>,
+}
+
+/// The push that is due for a source.
+pub fn next_push(view: &View, source: &str) -> Option<PendingPush> {
+    let unpushed = of(view, source).filter(|unpushed| !unpushed.rejected)?;
+    let free = || unpushed.commits.iter().take_while(|commit| commit.held.is_none());
+    let bad = free().filter_map(|commit| CommitId::parse(commit.reverts.as_deref()?)).last();
+    Some(PendingPush {
+        base: CommitId::parse(&unpushed.base)?,
+        commit: CommitId::parse(&free().last()?.id)?,
+        proposal: bad.map(|bad| format!("mainstay/revert/{}", CommitName::new(source, &bad))),
+    })
+}
+
+/// The newest unpushed commit of a source that `tip` contains after all.
+pub fn newest_in(
+    repository: &mut dyn Repository,
+    view: &View,
+    source: &str,
+    tip: &CommitId,
+) -> Result<Option<CommitId>, RepositoryError> {
+    let commits = of(view, source).into_iter().flat_map(|unpushed| unpushed.commits.iter().rev());
+    for id in commits.filter_map(|commit| CommitId::parse(&commit.id)) {
+        if repository.contains(tip, &id)? {
+            return Ok(Some(id));
+        }
+    }
+    Ok(None)
+}
+
+/// The commands that change the list of a source; a list without commits is removed.
+fn update(view: &View, source: &str, change: impl FnOnce(&mut UnpushedCommits)) -> Option<Batch> {
+    let object =
+        view.object(&crate::key_of(&CommitName::new(source, &view.head_of(source)?.commit)))?;
+    let before = &object.view::<Commit>()?.status;
+    let mut status = before.clone();
+    change(status.unpushed.as_mut()?);
+    status.unpushed.take_if(|unpushed| unpushed.commits.is_empty());
+    let mut batch = Batch::default();
+    batch.status(object, &status);
+    (status != *before).then_some(batch)
+}
+
+/// The commands that record that the commits up to `newest` are on the branch.
+pub fn pushed(view: &View, source: &str, newest: &CommitId) -> Vec<Command> {
+    let mut done = Vec::new();
+    let batch = update(view, source, |unpushed| {
+        if let Some(last) = unpushed.commits.iter().position(|c| c.id == newest.as_str()) {
+            done = unpushed.commits.drain(..=last).collect();
+            let commits = std::mem::take(&mut unpushed.commits);
+            *unpushed = UnpushedCommits { base: newest.to_string(), commits, ..Default::default() };
+        }
+    });
+    let Some(mut batch) = batch else { return Vec::new() };
+    // One write, or the commit controller would take the rollbacks for dropped ones.
+    let mut notes = Vec::new();
+    for commit in done {
+        if let Some(bad) = commit.reverts.as_deref().and_then(CommitId::parse) {
+            let outcome = failure::RevertOutcome {
+                state: RevertState::Pushed,
+                commit: Some(commit.id),
+                why: String::new(),
+            };
+            notes.extend(failure::settle(
+                view,
+                &CommitName::new(source, &bad),
+                outcome,
+                &mut batch,
+            ));
+        }
+    }
+    [batch.into_commands(), notes].concat()
+}
+
+/// The commands that record why a push failed, if it is still due.
+pub fn postponed(view: &View, source: &str, push: &PendingPush, why: &str) -> Vec<Command> {
+    if next_push(view, source).as_ref() != Some(push) {
+        return Vec::new();
+    }
+    let batch = update(view, source, |unpushed| why.clone_into(&mut unpushed.why));
+    batch.map(Batch::into_commands).unwrap_or_default()
+}
+
+/// The commands that record that the repository rejected a push, and the branch that took the
+/// commits instead.
+pub fn rejected(
+    view: &View,
+    source: &str,
+    push: &PendingPush,
+    why: &str,
+    branch: Option<&str>,
+) -> Vec<Command> {
+    if next_push(view, source).as_ref() != Some(push) {
+        return Vec::new();
+    }
+    let batch = update(view, source, |unpushed| {
+        (unpushed.rejected, unpushed.why) = (true, why.to_owned());
+        unpushed.proposed_on = branch.map(str::to_owned);
+    });
+    batch.map(Batch::into_commands).unwrap_or_default()
+}
+
+/// The commands that let the held commits of a source be pushed.
+pub fn released(view: &View, source: &str) -> Vec<Command> {
+    let release = |all: &mut UnpushedCommits| all.commits.iter_mut().for_each(|c| c.held = None);
+    update(view, source, release).map(Batch::into_commands).unwrap_or_default()
+}
+
+/// The unpushed commits on a new tip of the branch.
+#[derive(Clone, Debug)]
+pub struct Rebase {
+    /// The newest commit and the list of all; `None` if no commit is left.
+    pub commits: Option<(CommitId, UnpushedCommits)>,
+    /// The commands that report the commits that were dropped for a conflict.
+    pub events: Vec<Command>,
+}
+
+/// Repeats the unpushed commits of a source on `tip`. A rollback is dropped when the branch changed
+/// an object that failed, or asks for another attempt; any commit is dropped on a merge conflict.
+pub fn rebase(
+    repository: &mut dyn Repository,
+    view: &View,
+    source: &str,
+    tip: &CommitId,
+) -> Result<Rebase, RepositoryError> {
+    let mut rebase = Rebase { commits: None, events: Vec::new() };
+    let Some((unpushed, base)) = of(view, source).zip(base(view, source)) else {
+        return Ok(rebase);
+    };
+    let retries = purpose::trailer(&repository.commit(tip)?.trailers, RETRY_TRAILER).is_some();
+    let before = repository::objects(repository, view, source, &base)?;
+    let after = repository::objects(repository, view, source, tip)?;
+    let is_overtaken = |bad: &str| {
+        let commit = CommitId::parse(bad).and_then(|bad| view.commit_of(source, &bad));
+        let failure = commit.and_then(|commit| commit.status.failure.as_ref());
+        let objects = failure.iter().flat_map(|failure| &failure.objects);
+        let mut objects = objects.filter_map(|path| Key::parse(path).ok());
+        retries || objects.any(|key| repository::differs(&before, &after, &key))
+    };
+    let (mut parent, mut newest, mut commits) = (base, tip.clone(), Vec::new());
+    for commit in &unpushed.commits {
+        let Some(id) = CommitId::parse(&commit.id) else { continue };
+        let merge = repository::merge(repository, &parent, &id, &newest, "")?;
+        parent = id.clone();
+        let is_empty = repository.changed_files(&newest, &merge.files)?.is_empty();
+        if is_empty && merge.conflicts.is_empty() {
+            continue;
+        }
+        if !merge.conflicts.is_empty() || commit.reverts.as_deref().is_some_and(is_overtaken) {
+            rebase.events.extend(dropped(view, source, commit, tip));
+            continue;
+        }
+        newest = repository.recommit(&id, &newest, &merge.files)?;
+        commits.push(UnpushedCommit { id: newest.to_string(), ..commit.clone() });
+    }
+    if !commits.is_empty() {
+        let all = UnpushedCommits { base: tip.to_string(), commits, ..UnpushedCommits::default() };
+        rebase.commits = Some((newest, all));
+    }
+    Ok(rebase)
+}
+
+/// The commands that report that `tip` replaces all unpushed commits of a source.
+pub fn all_dropped(view: &View, source: &str, tip: &CommitId) -> Vec<Command> {
+    let commits = of(view, source).into_iter().flat_map(|unpushed| &unpushed.commits);
+    commits.filter_map(|commit| dropped(view, source, commit, tip)).collect()
+}
+
+fn dropped(view: &View, source: &str, commit: &UnpushedCommit, tip: &CommitId) -> Option<Command> {
+    let object = view.object(&Key::of::<GitSource>("", source))?;
+    let message = format!(
+        "the unpushed commit {} ({}) was dropped: it conflicts with {}, and Git wins; repeat the \
+         change if it is still needed",
+        commit.id.get(..7).unwrap_or_default(),
+        commit.subject,
+        tip.short()
+    );
+    Some(Command::Write(vec![Op::Event(NewEvent {
+        regarding: object.key().clone(),
+        uid: object.uid().to_owned(),
+        warning: true,
+        reason: "UnpushedCommitDropped".to_owned(),
+        message,
+        source: REPORTER.to_owned(),
+    })]))
+}
+
+/// The start of the names of a source's Secrets. A source's name may be too long to be a part.
+fn prefix(source: &str) -> String {
+    format!("mainstay-unpushed-{:016x}-", fnv1a(source.as_bytes()))
+}
+
+fn packs(view: &View, prefix: String) -> impl Iterator<Item = &Object> {
+    let all = view.of_kind(&GroupKind::of::<Secret>(), Some(NAMESPACE));
+    all.filter(move |secret| secret.key().name.starts_with(&prefix))
+}
+
+/// The commands that store the Git pack with the unpushed commits up to `commit`, one entry each.
+pub fn store_pack(commit: &CommitName, pack: &[u8]) -> Result<Vec<Command>, ObjectError> {
+    let part = |(index, bytes): (usize, &[u8])| {
+        let secret = Secret {
+            metadata: ObjectMeta {
+                name: Some(format!("{}{}-{index:04}", prefix(&commit.source), commit.id)),
+                namespace: Some(NAMESPACE.to_owned()),
+                ..ObjectMeta::default()
+            },
+            type_: Some(PACK_TYPE.to_owned()),
+            data: Some([("pack".to_owned(), ByteString(bytes.to_vec()))].into()),
+            ..Secret::default()
+        };
+        let object = Object::of(&secret)?;
+        Ok(Command::Write(vec![Op::Put { object, expect: Expect::Any, part: Part::Main }]))
+    };
+    pack.chunks(PART_BYTES_MAX).enumerate().map(part).collect()
+}
+
+/// The Git pack with the unpushed commits of a source; `None` without such commits.
+pub fn pack(view: &View, source: &str) -> Option<Vec<u8>> {
+    let head = &view.head_of(source).filter(|_| of(view, source).is_some())?.commit;
+    let parts = packs(view, format!("{}{head}-", prefix(source)));
+    let parts = parts.filter_map(|part| part.view::<Secret>()?.data.as_ref()?.get("pack"));
+    Some(parts.flat_map(|bytes| bytes.0.iter().copied()).collect())
+        .filter(|p: &Vec<u8>| !p.is_empty())
+}
+
+/// The Secrets with packs that a source does not need. One that is newer than the running commit is
+/// for a commit that is being admitted.
+pub(crate) fn unused_packs<'a>(view: &'a View, source: &str) -> impl Iterator<Item = &'a Object> {
+    let head = view.head_of(source);
+    let used = head.filter(|_| of(view, source).is_some());
+    let used = used.map(|head| format!("{}{}-", prefix(source), head.commit));
+    let revision = head.map(|head| head.revision);
+    packs(view, prefix(source)).filter(move |secret| {
+        revision.is_none_or(|revision| secret.revision() < revision)
+            && used.as_ref().is_none_or(|used| !secret.key().name.starts_with(used))
+    })
+}
