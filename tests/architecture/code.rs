@@ -1,5 +1,5 @@
-//! Just enough of Rust's grammar to find the paths in a file: comments and texts are blanked, lines
-//! and columns stay.
+//! Just enough of Rust's grammar to find the paths in a file: comments and literals are blanked,
+//! lines and columns stay.
 
 /// The code of a file, with comments, strings and character literals replaced by spaces.
 pub(crate) fn only_code(text: &str) -> String {
@@ -118,7 +118,7 @@ fn closing(code: &str, open: usize) -> usize {
     code.len()
 }
 
-/// The lines (from 1) on which `path` stands as the beginning of a path or as a whole name.
+/// The lines (from 1) on which `path` occurs as the beginning of a path or as a whole name.
 pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let stands = |at: usize| {
@@ -131,7 +131,7 @@ pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
 }
 
 #[test]
-fn comments_and_texts_are_not_code() {
+fn comments_and_literals_are_blanked() {
     let text = "a // b\n\"c // d\" e /* f */ 'g' '\\'' &'h i r#\"j\"# r#k";
     let code = only_code(text);
     assert_eq!(code.len(), text.len());
@@ -140,7 +140,7 @@ fn comments_and_texts_are_not_code() {
 }
 
 #[test]
-fn tests_are_left_out() {
+fn inline_tests_are_removed() {
     let code = "a\n#[cfg(test)]\nmod tests {\n  { b }\n}\nc\n#[cfg(test)]\nmod t;\nd";
     assert_eq!(without_tests(code).split_whitespace().collect::<Vec<_>>(), ["a", "c", "d"]);
     assert_eq!(without_tests(code).matches('\n').count(), code.matches('\n').count());

@@ -1,21 +1,23 @@
-//! The house rules as tests: which room may use which, what pure rooms never use, and rules for the
-//! files themselves. `ARCHITECTURE.md` gives the reasons.
+//! Checks the structure of the source tree: dependencies between crates, import cycles, conventions
+//! for files, and the examples in the documentation. `ARCHITECTURE.md` gives the reasons.
 #![allow(
     clippy::disallowed_methods,
     clippy::unwrap_used,
     reason = "a test that reads the source tree"
 )]
 
-mod circles;
 mod code;
+mod conventions;
+mod crates;
+mod cycles;
 mod docker_client;
-mod habits;
-mod rooms;
-mod words;
+mod docs;
+mod imports;
 
 use std::path::{Path, PathBuf};
 
-/// One file that Git tracks, or would track if it were added, with its path from the top.
+/// One file that Git tracks, or would track if it were added, with its path from the repository
+/// root.
 struct File {
     path: String,
     bytes: Vec<u8>,
@@ -32,17 +34,17 @@ fn top() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Every file below `folder` (a path from the top; empty for all), sorted; without the files that a
+/// Every file below `directory` (relative to the repository root), sorted; without the files that a
 /// build or Git itself writes.
-fn files(folder: &str) -> Vec<File> {
+fn files(directory: &str) -> Vec<File> {
     let mut found = Vec::new();
-    collect(&top().join(folder), &mut found);
+    collect(&top().join(directory), &mut found);
     found.sort();
     found.into_iter().map(read).collect()
 }
 
-fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
-    let Ok(entries) = std::fs::read_dir(folder) else { return };
+fn collect(directory: &Path, found: &mut Vec<PathBuf>) {
+    let Ok(entries) = std::fs::read_dir(directory) else { return };
     for entry in entries {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
@@ -62,7 +64,7 @@ fn read(path: PathBuf) -> File {
     File { path, bytes }
 }
 
-/// Fails with every line of `wrong`, so that one run lists all mistakes.
-fn nothing(wrong: &[String]) {
-    assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
+/// Fails with every violation, so that one run lists all of them.
+fn nothing(violations: &[String]) {
+    assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }

@@ -1,8 +1,8 @@
-//! The statements of the pages must be true of the binary and the code.
+//! The commands, manifests and test names in the documentation match the binary and the code.
 
 use std::{collections::BTreeSet, process::Command};
 
-use super::{files, habits::is_product, nothing, top};
+use super::{files, nothing, top};
 
 fn page(path: &str) -> String {
     std::fs::read_to_string(top().join(path)).unwrap()
@@ -40,41 +40,41 @@ fn calls(line: &str) -> Vec<Vec<&str>> {
     parts.map(|part| part.split_whitespace().collect()).collect()
 }
 
-fn lists(help: &str, verb: &str) -> bool {
-    help.lines().any(|line| line.trim_start().starts_with(&format!("{verb} ")))
+fn lists(help: &str, subcommand: &str) -> bool {
+    help.lines().any(|line| line.trim_start().starts_with(&format!("{subcommand} ")))
 }
 
-/// A reader who copies a line from a page never gets the error that the verb does not exist.
+/// A reader who copies a line from a page never gets the error that the subcommand does not exist.
 #[test]
-fn verbs_and_options_in_pages_exist() {
-    let mut wrong = Vec::new();
+fn documented_subcommands_and_flags_exist() {
+    let mut violations = Vec::new();
     let mut seen = BTreeSet::new();
-    let verbs = help(&["--help"]);
+    let subcommands = help(&["--help"]);
     let pages = files("").into_iter().filter(|file| is_manual(&file.path));
     for file in pages {
         let (path, text) = (&file.path, file.text());
         for call in commands(text).into_iter().flat_map(calls) {
-            let verb = call[0];
-            if !lists(&verbs, verb) {
-                wrong.push(format!("{path}: there is no `mainstay {verb}`"));
+            let subcommand = call[0];
+            if !lists(&subcommands, subcommand) {
+                violations.push(format!("{path}: there is no `mainstay {subcommand}`"));
                 continue;
             }
-            seen.insert(verb.to_owned());
-            let mut own = help(&[verb, "--help"]);
+            seen.insert(subcommand.to_owned());
+            let mut own = help(&[subcommand, "--help"]);
             // `dev stop` has options of its own.
             if let Some(second) =
                 call.get(1).filter(|word| !word.starts_with('-') && lists(&own, word))
             {
-                own = help(&[verb, second, "--help"]);
+                own = help(&[subcommand, second, "--help"]);
             }
             let options = call.iter().filter(|word| word.starts_with("--"));
             for option in options.filter(|option| !own.contains(**option)) {
-                wrong.push(format!("{path}: mainstay {verb} has no {option}"));
+                violations.push(format!("{path}: mainstay {subcommand} has no {option}"));
             }
         }
     }
     assert!(seen.contains("wait") && seen.contains("status"), "no calls were found: {seen:?}");
-    nothing(&wrong);
+    nothing(&violations);
 }
 
 /// The fenced blocks of one language of a page, each with its line.
@@ -98,9 +98,9 @@ fn blocks(text: &str, language: &str) -> Vec<(usize, String)> {
 
 /// A manifest that a reader copies from a page is admitted as it stands, without a warning.
 #[test]
-fn the_manifests_of_the_manual_are_admitted() {
+fn documented_manifests_are_valid() {
     let options = mainstay::render::Options::default();
-    let (mut wrong, mut count) = (Vec::new(), 0);
+    let (mut violations, mut count) = (Vec::new(), 0);
     let pages = files("").into_iter().filter(|file| is_manual(&file.path));
     let web = files("examples").into_iter().find(|file| file.path == "examples/web.yaml");
     let mut manifests = vec![("examples/web.yaml".to_owned(), web.unwrap().text().to_owned())];
@@ -116,17 +116,17 @@ fn the_manifests_of_the_manual_are_admitted() {
         let rendered = mainstay::render::render([("web.yaml", manifest.as_bytes())], &options);
         count += rendered.objects.len();
         let problems = rendered.problems.iter().chain(&rendered.warnings);
-        wrong.extend(problems.map(|problem| format!("{location}: {problem}")));
+        violations.extend(problems.map(|problem| format!("{location}: {problem}")));
     }
     assert!(count > 10, "only {count} objects were found");
-    nothing(&wrong);
+    nothing(&violations);
 }
 
 /// A configuration file that a reader copies from a page is valid.
 #[test]
-fn the_configuration_files_of_the_manual_are_taken() {
+fn documented_configuration_files_are_valid() {
     use mainstay::config::{AgentConfig, ServerConfig, read_yaml};
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for file in files("").into_iter().filter(|file| is_manual(&file.path)) {
         for (line, block) in blocks(file.text(), "yaml") {
             let read = match block.lines().next().unwrap_or_default().trim() {
@@ -134,15 +134,15 @@ fn the_configuration_files_of_the_manual_are_taken() {
                 "# agent.yaml" => read_yaml::<AgentConfig>(block.as_bytes()).map(drop),
                 _ => continue,
             };
-            wrong.extend(read.err().map(|error| format!("{}:{line}: {error}", file.path)));
+            violations.extend(read.err().map(|error| format!("{}:{line}: {error}", file.path)));
         }
     }
-    nothing(&wrong);
+    nothing(&violations);
 }
 
 /// Every test that `docs/guarantees.md` names exists.
 #[test]
-fn every_answer_is_shown_by_a_test() {
+fn every_guarantee_names_an_existing_test() {
     let rows = page("docs/guarantees.md");
     let rows: Vec<&str> = rows.lines().filter(|line| line.starts_with("| ")).collect();
     let shown = |row: &&str| row.trim_matches('|').split('|').nth(2).map(str::to_owned);
@@ -154,65 +154,16 @@ fn every_answer_is_shown_by_a_test() {
         Some(_) => scripts.iter().any(|f| f.path.ends_with(&format!("/{name}"))),
         None => sources.iter().any(|f| f.text().contains(&format!("fn {name}("))),
     };
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for row in rows.iter().filter(|row| !row.contains("| shown by |")) {
         let tests = shown(row).unwrap_or_default();
         let names: Vec<&str> = tests.split('`').skip(1).step_by(2).collect();
         if names.is_empty() {
-            wrong.push(format!("no test: {row}"));
+            violations.push(format!("no test: {row}"));
         }
         let gone = names.into_iter().filter(|name| !is_there(name));
-        wrong.extend(gone.map(|name| format!("docs/guarantees.md: there is no test {name}")));
+        violations.extend(gone.map(|name| format!("docs/guarantees.md: there is no test {name}")));
     }
     assert!(rows.len() > 30, "{} rows", rows.len());
-    nothing(&wrong);
-}
-
-/// Words that confuse a reader, and what to write instead.
-const RIDDLES: [(&str, &str); 2] =
-    [(" shall ", "should, must or will"), (" of before", "older, or earlier")];
-
-/// Whether a line has "is no manifest" in place of "is not a manifest". "There is no" is fine.
-fn is_no(line: &str) -> bool {
-    const SAID_SO: [&str; 12] = [
-        "longer",
-        "more",
-        "less",
-        "reason",
-        "such",
-        "other",
-        "room",
-        "newer",
-        "different",
-        "better",
-        "way",
-        "need",
-    ];
-    line.match_indices(" is no ").any(|(at, found)| {
-        let next = line[at + found.len()..].split(|c: char| !c.is_alphanumeric()).next();
-        !line[..at].to_lowercase().ends_with("there")
-            && !SAID_SO.contains(&next.unwrap_or_default())
-    })
-}
-
-#[test]
-fn sentences_need_one_reading() {
-    let mut wrong = Vec::new();
-    let ours = |path: &str| {
-        let page = path.ends_with(".md") && !path.starts_with("tests/");
-        page || is_product(path) && path.ends_with(".rs")
-    };
-    for file in files("").iter().filter(|file| ours(&file.path)) {
-        for (number, line) in file.text().lines().enumerate() {
-            let at = format!("{}:{}", file.path, number + 1);
-            if is_no(line) {
-                wrong.push(format!("{at}: \"is no\" something: say \"is not a\""));
-            }
-            let found = RIDDLES.iter().filter(|(riddle, _)| line.contains(riddle));
-            wrong.extend(
-                found.map(|(riddle, better)| format!("{at}: \"{}\": say {better}", riddle.trim())),
-            );
-        }
-    }
-    nothing(&wrong);
+    nothing(&violations);
 }
