@@ -179,7 +179,7 @@ pub fn refusals<'a>(view: &'a View, connection: Connection<'_>) -> Vec<(Directio
     let (callers, called) = (addresses(from), addresses(to));
     let ends = callers.iter().flat_map(|by| called.iter().map(move |at| (*by, *at)));
     let ends = ends.filter(|(by, at)| by.is_ipv4() == at.is_ipv4());
-    let mut by_family = ends.map(|ends| refusals_between(view, &connection, ends));
+    let mut by_family = ends.map(|(by, at)| refusals_between(view, &connection, by, at));
     let first = by_family.next().unwrap_or_default();
     if by_family.any(|refusals| refusals.is_empty()) { vec![] } else { first }
 }
@@ -188,7 +188,8 @@ pub fn refusals<'a>(view: &'a View, connection: Connection<'_>) -> Vec<(Directio
 fn refusals_between<'a>(
     view: &'a View,
     connection: &Connection<'_>,
-    (by, at): (IpAddr, IpAddr),
+    by: IpAddr,
+    at: IpAddr,
 ) -> Vec<(Direction, &'a Object)> {
     let Connection { from, to, .. } = connection;
     let mut refusals = vec![];

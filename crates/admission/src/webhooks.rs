@@ -148,12 +148,12 @@ impl Webhook {
             scope: rule.scope.clone(),
         });
         let mut shapes = rules.filter_map(|rule| scene.shape(&rule, &of));
-        let Some(shape) = shapes.next().filter(|_| scene.is_selected(&of)) else {
+        let Some((group, version)) = shapes.next().filter(|_| scene.is_selected(&of)) else {
             return Ok(None);
         };
         let conditions = hook.match_conditions.as_deref().unwrap_or_default();
         match meets_conditions(conditions, scene.sight(None)) {
-            Ok(true) => Ok(Some(self.review(&scene, shape, uid))),
+            Ok(true) => Ok(Some(self.review(&scene, group, version, uid))),
             Ok(false) => Ok(None),
             Err(_) if !self.must_answer() => Ok(None),
             Err(why) => Err(Veto::Unclear(why)),
@@ -166,7 +166,7 @@ impl Webhook {
 
     /// The question in a version that the webhook supports, with the object in the version that the
     /// webhook's rule names.
-    fn review(&self, scene: &Scene<'_>, (group, version): (&str, &str), uid: &str) -> Value {
+    fn review(&self, scene: &Scene<'_>, group: &str, version: &str, uid: &str) -> Value {
         let info = scene.write.info;
         let api_version = match group {
             "" => version.to_owned(),

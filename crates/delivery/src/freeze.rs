@@ -23,8 +23,10 @@ pub const OVERRIDE_TRAILER: &str = "Freeze-Override";
 /// deletes. A new file or line of an object does not count as a change, and neither does a Freeze.
 pub(crate) fn hold(
     view: &View,
-    (source, manifests): (&str, &Manifests),
-    (wanted, deletes): (&[DesiredObject], &[Key]),
+    source: &str,
+    manifests: &Manifests,
+    wanted: &[DesiredObject],
+    deletes: &[Key],
     trailers: &[(String, String)],
     now: Timestamp,
 ) -> Option<CommitHold> {
@@ -79,7 +81,7 @@ pub(crate) fn keeps(
     trailers: &[(String, String)],
     now: Timestamp,
 ) -> Option<CommitHold> {
-    hold(view, (unit, &Manifests::default()), (&[], held), trailers, now)
+    hold(view, unit, &Manifests::default(), &[], held, trailers, now)
 }
 
 /// Whether a freeze still holds a commit that it held at the revision `judged`: the freeze has not

@@ -94,7 +94,7 @@ pub fn candidate(
     let suspects = suspects.as_ref();
     let options = options(view, name);
     problems.extend(manifests.problems(&options));
-    problems.extend(source_policy::trespasses(view, (name, source), manifests));
+    problems.extend(source_policy::trespasses(view, name, source, manifests));
     problems.extend(freeze::problems(name, manifests, seen_at));
     if name == MAIN_SOURCE {
         problems.extend(source_order::problems(manifests));
@@ -119,7 +119,7 @@ pub fn candidate(
         problems.push(problem);
         None
     });
-    let mut wanted = wanted(manifests, (name, &commit), suspects, &scaled);
+    let mut wanted = wanted(manifests, name, &commit, suspects, &scaled);
     wanted.retain(|desired| is_applied(view, desired));
     storage::unbind(&mut wanted);
     let hooks = hook_selection::select(view, purpose, &mut wanted, &mut deletes);
@@ -155,7 +155,7 @@ pub fn candidate(
     let repeats = repeats.map(|repetition| repetition.commit.clone());
     problems.extend(repeats.as_ref().map(|earlier| failure::repeats(view, name, earlier)));
     problems.sort();
-    let held = freeze::hold(view, (name, manifests), (&wanted, &deletes), &trailers, seen_at);
+    let held = freeze::hold(view, name, manifests, &wanted, &deletes, &trailers, seen_at);
     let mut candidate = Candidate {
         held: held.filter(|_| problems.is_empty()),
         repeats,
@@ -239,7 +239,8 @@ pub fn options(view: &View, source: &str) -> render::Options {
 /// The objects of a commit: only those in `suspects`, or all when it is absent.
 fn wanted(
     manifests: &Manifests,
-    (source, commit): (&str, &CommitId),
+    source: &str,
+    commit: &CommitId,
     suspects: Option<&BTreeSet<Key>>,
     scaled: &BTreeMap<Key, bool>,
 ) -> Vec<DesiredObject> {
@@ -400,7 +401,7 @@ pub fn admit(
     let changed = changed(view, candidate);
     let source_object = source_policy::admitted(view, candidate)?;
     if let Some(record) = as_it_is(view, candidate, &changed)? {
-        return Ok(adopt(view, candidate, (&record, source_object.as_ref()), &changed));
+        return Ok(adopt(view, candidate, &record, source_object.as_ref(), &changed));
     }
     let (added, changed_n) = changed.iter().fold((0, 0), |(added, changed), desired| {
         let known = view.origin(desired.object.key()).is_some();
@@ -429,7 +430,7 @@ pub fn admit(
     let mut commands = freeze::displaced(view, &candidate.name())?;
     commands.extend(storage::deletion::of_commit(view, candidate));
     let record = record(candidate, status)?;
-    commands.extend(adopt(view, candidate, (&record, source_object.as_ref()), &changed));
+    commands.extend(adopt(view, candidate, &record, source_object.as_ref(), &changed));
     Ok(commands)
 }
 
@@ -474,7 +475,8 @@ pub fn again(facts: &mut Facts) {
 fn adopt(
     view: &View,
     candidate: &Candidate,
-    (record, source_object): (&Object, Option<&Object>),
+    record: &Object,
+    source_object: Option<&Object>,
     changed: &[&DesiredObject],
 ) -> Vec<Command> {
     let source = candidate.spec.source.as_str();

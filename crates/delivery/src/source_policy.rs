@@ -98,7 +98,8 @@ pub(crate) fn ready(source: &GitSource) -> Option<&Condition> {
 /// The problems of objects in a commit that its source may not hold.
 pub(crate) fn trespasses(
     view: &View,
-    (name, spec): (&str, &GitSourceSpec),
+    name: &str,
+    spec: &GitSourceSpec,
     manifests: &Manifests,
 ) -> Vec<Problem> {
     let problem = |key: &Key, message: String| {

@@ -75,11 +75,11 @@ impl<M: StateMachine> RaftNode<M> {
         let digests = Digests::default();
         let (progress, applied) = watch::channel(AppliedIndex::default());
         let refusal = Refusal::default();
-        let outputs = (digests.clone(), progress, refusal.clone());
         // While it starts, openraft asks for the snapshot twice more.
         let snapshot = snapshots.read().map_err(Error::io("read the newest snapshot"))?;
-        let driver = Driver::new(machine, snapshots.clone(), outputs)
-            .map_err(Error::io("restore the newest snapshot"))?;
+        let driver =
+            Driver::new(machine, snapshots.clone(), digests.clone(), progress, refusal.clone())
+                .map_err(Error::io("restore the newest snapshot"))?;
         let addresses = Addresses::default();
         let holds = VoteHolds::default();
         let network =

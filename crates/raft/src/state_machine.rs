@@ -70,7 +70,9 @@ impl<M: StateMachine> Driver<M> {
     pub(super) fn new(
         machine: M,
         snapshots: Snapshots,
-        (digests, progress, refusal): (Digests, watch::Sender<AppliedIndex>, Refusal),
+        digests: Digests,
+        progress: watch::Sender<AppliedIndex>,
+        refusal: Refusal,
     ) -> io::Result<Self> {
         let (applied, members) = (None, StoredMembers::default());
         let mut driver = Self { machine, applied, members, snapshots, digests, progress, refusal };

@@ -186,7 +186,7 @@ impl Keyring {
             };
             for (name, stored) in values {
                 let encoded = is_secret || field == "binaryData";
-                if let Some(plain) = opened(&key, &seal, (field, name), encoded, stored)? {
+                if let Some(plain) = opened(&key, &seal, field, name, encoded, stored)? {
                     *stored = plain.into();
                 }
             }
@@ -327,7 +327,8 @@ fn unmarked(mut value: Value) -> Result<Object, UnsealError> {
 fn opened(
     key: &DataKey,
     seal: &Seal,
-    (field, name): (&str, &str),
+    field: &str,
+    name: &str,
     encoded: bool,
     stored: &Value,
 ) -> Result<Option<String>, UnsealError> {

@@ -86,7 +86,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
                 let key = object.key();
                 let message = format!("Marking for deletion Pod {}/{}", key.namespace, key.name);
                 batch.event(object, NAME, "TaintManagerEviction", message);
-                evict(object, pod, BY_TAINT, inputs.now, &mut batch);
+                evict(object, pod, TAINT_REASON, TAINT_MESSAGE, inputs.now, &mut batch);
             }
             Some(at) => wake_at = Some(wake_at.map_or(at, |w| w.min(at))),
             None => {}
@@ -146,14 +146,15 @@ fn explain_wait(object: &Object, pod: &Pod, node: &Key, now: Timestamp, batch: &
 }
 
 /// The reason and message of a pod that is evicted because of a taint.
-const BY_TAINT: (&str, &str) =
-    ("DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint");
+const TAINT_REASON: &str = "DeletionByTaintManager";
+const TAINT_MESSAGE: &str = "Taint manager: deleting due to NoExecute taint";
 
 /// Deletes a pod because of its node or another pod, and adds a condition with the reason.
 pub(super) fn evict(
     object: &Object,
     pod: &Pod,
-    (reason, message): (&str, &str),
+    reason: &str,
+    message: &str,
     now: Timestamp,
     batch: &mut Batch,
 ) {

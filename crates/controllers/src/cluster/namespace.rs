@@ -217,7 +217,7 @@ impl Remains {
             ("NamespaceContentRemaining", content),
             ("NamespaceFinalizersRemaining", held),
         ] {
-            set_condition(status, (kind, state, reason, message), now);
+            set_condition(status, kind, state, reason, message, now);
         }
     }
 }
@@ -230,7 +230,10 @@ fn resource(view: &View, kind: &GroupKind) -> String {
 
 fn set_condition(
     status: &mut NamespaceStatus,
-    (kind, state, reason, message): (&str, &str, String, String),
+    kind: &str,
+    state: &str,
+    reason: String,
+    message: String,
     now: Timestamp,
 ) {
     let conditions = status.conditions.get_or_insert_default();

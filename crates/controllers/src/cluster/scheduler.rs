@@ -21,8 +21,9 @@ pub(crate) const NAME: &str = "default-scheduler";
 /// The reason in the condition of a pod that no node has room for.
 const UNSCHEDULABLE: &str = "Unschedulable";
 /// The reason and message of a pod that is evicted for a pod of higher priority.
-const BY_PREEMPTION: (&str, &str) =
-    ("PreemptionByScheduler", "default-scheduler: preempting to accommodate a higher priority pod");
+const PREEMPTION_REASON: &str = "PreemptionByScheduler";
+const PREEMPTION_MESSAGE: &str =
+    "default-scheduler: preempting to accommodate a higher priority pod";
 
 /// Binds pods to nodes. Its only object is the queue of waiting pods.
 pub(crate) const CONTROLLER: Controller = Controller { name: NAME, affected, all, reconcile };
@@ -253,7 +254,7 @@ fn preempt(
         // be allowed to read the other.
         let message = format!("Preempted by pod {} on node {node}", object.uid());
         batch.event(victim, NAME, "Preempted", message);
-        eviction::evict(victim, of, BY_PREEMPTION, now, &mut batch);
+        eviction::evict(victim, of, PREEMPTION_REASON, PREEMPTION_MESSAGE, now, &mut batch);
     }
     let message = format!("{why} Pods of lower priority make room for it on node {node}.");
     let wait = Wait { reason: UNSCHEDULABLE, message, node: Some(node) };

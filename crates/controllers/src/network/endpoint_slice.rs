@@ -147,7 +147,7 @@ pub(super) fn wanted(
             continue;
         }
         let Some(address) = addresses(pod).find(is_of_family) else { continue };
-        let endpoint = endpoint(view, key, spec, (object, pod), address);
+        let endpoint = endpoint(view, key, spec, object, pod, address);
         let of_ports = wanted.entry(ports(spec, pod)).or_default();
         of_ports.insert(object.key().name.to_string(), endpoint);
     }
@@ -158,7 +158,8 @@ fn endpoint(
     view: &View,
     service: &Key,
     spec: &ServiceSpec,
-    (object, pod): (&Object, &Pod),
+    object: &Object,
+    pod: &Pod,
     address: &str,
 ) -> Endpoint {
     let (serving, terminating) = (pods::is_ready(pod), object.is_terminating());

@@ -161,9 +161,10 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     }
     let mut status = next.status.clone().unwrap_or_default();
     match binding(view, object, &next) {
-        Binding::Volume(found) => {
-            changed |= bind(view, object, found, &mut next, &mut status, &mut batch);
-            note_size(view, found.1, &mut status, inputs.now);
+        Binding::Volume((volume_object, volume)) => {
+            changed |=
+                bind(view, object, volume_object, volume, &mut next, &mut status, &mut batch);
+            note_size(view, volume, &mut status, inputs.now);
         }
         Binding::New(made) => {
             let name = made.metadata.name.clone().unwrap_or_default();
@@ -486,7 +487,8 @@ fn reference(claim: &Object) -> ObjectReference {
 fn bind(
     view: &View,
     object: &Object,
-    (volume_object, volume): (&Object, &PersistentVolume),
+    volume_object: &Object,
+    volume: &PersistentVolume,
     next: &mut PersistentVolumeClaim,
     status: &mut PersistentVolumeClaimStatus,
     batch: &mut Batch,

@@ -33,7 +33,7 @@ pub(super) fn tell_refusal(
 ) -> bool {
     let same = |text: &str| refused.is_some_and(|refused| text.ends_with(&refused.why));
     let message = refused.map(Refusal::to_string);
-    tell(conditions, (FAILURE, "FailedCreate"), message, same, now)
+    tell(conditions, FAILURE, "FailedCreate", message, same, now)
 }
 
 /// Sets or removes the condition that a workload waits before it starts; returns whether it
@@ -44,12 +44,13 @@ pub(super) fn tell_wait(
     now: Timestamp,
 ) -> bool {
     let message = held.map(str::to_owned);
-    tell(conditions, (WAITING, "Ordered"), message, |text| held == Some(text), now)
+    tell(conditions, WAITING, "Ordered", message, |text| held == Some(text), now)
 }
 
 fn tell(
     conditions: &mut Option<Vec<Condition>>,
-    (kind, reason): (&str, &str),
+    kind: &str,
+    reason: &str,
     message: Option<String>,
     same: impl Fn(&str) -> bool,
     now: Timestamp,

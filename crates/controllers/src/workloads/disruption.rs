@@ -91,12 +91,12 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
             status.current_healthy = Some(healthy);
             status.disruptions_allowed = Some(allowed);
             let reason = if allowed > 0 { "SufficientPods" } else { "InsufficientPods" };
-            tell(&mut status, allowed > 0, (reason, String::new()), generation, inputs.now);
+            tell(&mut status, allowed > 0, reason, String::new(), generation, inputs.now);
         }
         Err(why) => {
             // No pod may be evicted while the desired number of pods is unknown.
             status.disruptions_allowed = Some(0);
-            tell(&mut status, false, ("SyncFailed", why), generation, inputs.now);
+            tell(&mut status, false, "SyncFailed", why, generation, inputs.now);
         }
     }
     let times = noted.into_iter().map(|(pod, at)| (pod, at.to_time()));
@@ -237,7 +237,8 @@ fn count(n: usize) -> i32 {
 fn tell(
     status: &mut PodDisruptionBudgetStatus,
     allowed: bool,
-    (reason, message): (&str, String),
+    reason: &str,
+    message: String,
     generation: Option<i64>,
     now: Timestamp,
 ) {

@@ -32,7 +32,8 @@ pub(super) struct CreationResult {
 /// pod from the item and the name.
 pub(super) fn make<W>(
     view: &View,
-    (owner, controller): (&Object, &'static str),
+    owner: &Object,
+    controller: &'static str,
     wanted: impl IntoIterator<Item = W>,
     prefix: impl Fn(&W) -> String,
     pod: impl Fn(&W, &str, &str) -> Pod,

@@ -174,12 +174,12 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileRe
             // The survivors run already, so the pods that they replace are created even while the
             // ReplicaSet waits.
             let missing = missing.min(inputs.survivors.of_set(view, key));
-            made = create(view, (object, T::NAME), set, missing, &mut batch);
+            made = create(view, object, T::NAME, set, missing, &mut batch);
         } else if missing > 0 {
-            made = create(view, (object, T::NAME), set, missing, &mut batch);
+            made = create(view, object, T::NAME, set, missing, &mut batch);
         } else if active.len() > wanted {
             let surplus = (active.len() - wanted).min(BURST_MAX);
-            delete(view, (object, T::NAME), &mut active, surplus, inputs.now, &mut batch);
+            delete(view, object, T::NAME, &mut active, surplus, inputs.now, &mut batch);
         }
     }
     let (mut status, mut wake_at) =
@@ -221,7 +221,8 @@ fn remove_refused(
 /// Creates the missing pods from the template.
 fn create(
     view: &View,
-    (owner, name): (&Object, &'static str),
+    owner: &Object,
+    name: &'static str,
     set: &ReplicaSet,
     missing: usize,
     batch: &mut Batch,
@@ -230,13 +231,14 @@ fn create(
     let wanted = std::iter::repeat_n((), missing);
     let prefix = |(): &()| format!("{}-", owner.key().name);
     let pod = |(): &(), prefix: &str, name: &str| pod_of(&template, owner, prefix, name);
-    pod_creation::make(view, (owner, name), wanted, prefix, pod, batch)
+    pod_creation::make(view, owner, name, wanted, prefix, pod, batch)
 }
 
 /// Deletes the first `surplus` pods by [`rank`], and removes them from `active`.
 fn delete(
     view: &View,
-    (owner, name): (&Object, &'static str),
+    owner: &Object,
+    name: &'static str,
     active: &mut Vec<(&Object, Pod)>,
     surplus: usize,
     now: Timestamp,

@@ -140,14 +140,15 @@ fn put_together<T: Kind>(
         false => tidy::to_value(info, live_typed).map_err(|e| vec![e])?,
     };
     let generation = live_typed.metadata().generation.unwrap_or(0);
-    Ok(with_generation(info, updated, (&before, generation), update_kind))
+    Ok(with_generation(info, updated, &before, generation, update_kind))
 }
 
 /// The new value with its generation, and whether it differs from the one before it.
 fn with_generation(
     info: &KindInfo,
     mut updated: Value,
-    (before, generation): (&Value, i64),
+    before: &Value,
+    generation: i64,
     update_kind: UpdateKind,
 ) -> (Value, bool) {
     let differs = updated != *before;

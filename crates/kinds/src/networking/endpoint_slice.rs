@@ -79,7 +79,7 @@ fn validate_endpoint(at: &str, of_type: &str, endpoint: &Endpoint, check: &mut C
         check.error(&field, Reason::TooMany, text);
     }
     for (i, address) in endpoint.addresses.iter().enumerate() {
-        validate_address((&field, i), of_type, address, check);
+        validate_address(&field, i, of_type, address, check);
     }
     if let Some(name) = endpoint.node_name.as_deref() {
         check.text(&format!("{at}.nodeName"), name, names::dns1123_subdomain(name));
@@ -110,7 +110,7 @@ fn validate_hints<'a>(
     }
 }
 
-fn validate_address((at, i): (&str, usize), of_type: &str, address: &str, check: &mut Check) {
+fn validate_address(at: &str, i: usize, of_type: &str, address: &str, check: &mut Check) {
     let field = format!("{at}[{i}]");
     let six = match of_type {
         "IPv4" => false,

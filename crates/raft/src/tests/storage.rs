@@ -67,8 +67,8 @@ impl StoreBuilder<Types, Log, Driver<Ledger>, TempDir> for Builder {
         let log = open(&dir.path().join("log"), false).unwrap();
         let snapshots = open_snapshots(&dir.path().join("snapshots")).unwrap();
         let progress = tokio::sync::watch::channel(Default::default()).0;
-        let outputs = (Default::default(), progress, Default::default());
-        let driver = Driver::new(Ledger::default(), snapshots, outputs);
+        let (digests, refusal) = Default::default();
+        let driver = Driver::new(Ledger::default(), snapshots, digests, progress, refusal);
         Ok((dir, log, driver.unwrap()))
     }
 }

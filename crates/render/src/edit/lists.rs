@@ -38,7 +38,7 @@ pub(super) fn create(
     let new = New { repository, now, key, path: &path };
     if (repository.is_plain)(&path) {
         let (tree, wanted) = new.file(value, wanted)?;
-        let made = prove(repository, (now, key), tree, Expectation::Exactly(&wanted));
+        let made = prove(repository, now, key, tree, Expectation::Exactly(&wanted));
         return made.map(|(made, _)| made).map_err(|miss| new.refused(&path, miss));
     }
     let kustomizations = new.kustomizations();
@@ -142,7 +142,7 @@ impl<'a> New<'a> {
                 let edited = tree.add_item(file, "resources", name.into());
                 edited.map_err(|why| self.refused(file, Miss::Unsuited(why)))?;
             }
-            match prove(self.repository, (self.now, self.key), tree, Expectation::Marked(&wanted)) {
+            match prove(self.repository, self.now, self.key, tree, Expectation::Marked(&wanted)) {
                 Ok((made, _)) => return Ok(made),
                 Err(Miss::Renamed(other)) if !is_last => match inner_name(self.key, &other) {
                     Some(name) => value["metadata"]["name"] = name.into(),

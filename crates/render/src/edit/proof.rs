@@ -74,7 +74,8 @@ impl Rewritten {
 /// Returns the commit with the changes, and the object's new key.
 pub(super) fn prove(
     repository: &Repository<'_>,
-    (now, key): (&Rewritten, &Key),
+    now: &Rewritten,
+    key: &Key,
     mut tree: Tree<'_>,
     wanted: Expectation<'_>,
 ) -> Result<(Rewritten, Key), Miss> {

@@ -113,7 +113,7 @@ impl<'a> Site<'a> {
         for Candidate { at, tree } in candidates {
             let proven = tree
                 .map_err(Miss::Unsuited)
-                .and_then(|tree| prove(self.repository, (self.now, &self.key), tree, wanted));
+                .and_then(|tree| prove(self.repository, self.now, &self.key, tree, wanted));
             match proven {
                 Ok(made) => return Ok(made),
                 Err(miss) => refusal.add(at, miss),

@@ -240,7 +240,7 @@ impl<'f> Build<'f> {
         self.configurations(folder, file);
         self.generators(folder, file, &mut set);
         for (field, reference) in file.list::<String>("components", &mut self.problems) {
-            set = self.component(folder, file, (&field, &reference), set);
+            set = self.component(folder, file, &field, &reference, set);
         }
         self.transform(folder, file, &mut set);
         self.transformers(folder, file, &mut set);
@@ -324,7 +324,8 @@ impl<'f> Build<'f> {
         &mut self,
         folder: &str,
         file: &Kustomization,
-        (field, reference): (&str, &str),
+        field: &str,
+        reference: &str,
         set: Vec<Resource>,
     ) -> Vec<Resource> {
         let found = resolve(folder, reference).and_then(|path| match self.find(&path)? {
@@ -507,7 +508,7 @@ impl<'f> Build<'f> {
             ("nameSuffix", End::Suffix, &tables.name_suffix),
         ] {
             let text: String = file.one(field, &mut self.problems);
-            let done = self.rename(set, (&text, end), &with(specs::OWN_NAMES, more));
+            let done = self.rename(set, &text, end, &with(specs::OWN_NAMES, more));
             self.check(file, field, done);
         }
         self.labels(file, set, &tables);
@@ -534,12 +535,13 @@ impl<'f> Build<'f> {
     fn rename(
         &mut self,
         set: &mut [Resource],
-        (text, end): (&str, End),
+        text: &str,
+        end: End,
         specs: &[Spec<'_>],
     ) -> Result<(), String> {
         match text.len() {
             0 => Ok(()),
-            1..=AFFIX_BYTES_MAX => transform::rename(set, (text, end), specs, &mut self.budget),
+            1..=AFFIX_BYTES_MAX => transform::rename(set, text, end, specs, &mut self.budget),
             _ => Err(format!("is longer than {AFFIX_BYTES_MAX} bytes")),
         }
     }
@@ -598,7 +600,7 @@ impl<'f> Build<'f> {
                     let (all, fields) = Transformer::read(object).map_err(named)?;
                     self.budget.work((fields + TRANSFORM_STEPS) * set.len())?;
                     all.iter().try_for_each(|one| {
-                        let done = self.do_one(folder, (file, &field), one, set);
+                        let done = self.do_one(folder, file, &field, one, set);
                         done.or_else(|why| self.excused(why)).map_err(named)
                     })
                 })
@@ -610,19 +612,19 @@ impl<'f> Build<'f> {
     fn do_one(
         &mut self,
         folder: &str,
-        (file, field): (&Kustomization, &str),
+        file: &Kustomization,
+        field: &str,
         transformer: &Transformer,
         set: &mut Vec<Resource>,
     ) -> Result<(), String> {
-        let patch = |build: &mut Self, path: &str, text: &str| {
-            build.load(folder, file, field, (path, text))
-        };
+        let patch =
+            |build: &mut Self, path: &str, text: &str| build.load(folder, file, field, path, text);
         match transformer {
             Transformer::Prefix(affix) => {
-                self.rename(set, (&affix.prefix, End::Prefix), &with(&[], &affix.field_specs))
+                self.rename(set, &affix.prefix, End::Prefix, &with(&[], &affix.field_specs))
             }
             Transformer::Suffix(affix) => {
-                self.rename(set, (&affix.suffix, End::Suffix), &with(&[], &affix.field_specs))
+                self.rename(set, &affix.suffix, End::Suffix, &with(&[], &affix.field_specs))
             }
             Transformer::Namespace(namespace) if namespace.name().is_empty() => Ok(()),
             Transformer::Namespace(namespace) => {
@@ -723,7 +725,8 @@ impl<'f> Build<'f> {
         folder: &str,
         file: &Kustomization,
         field: &str,
-        (path, text): (&str, &str),
+        path: &str,
+        text: &str,
     ) -> Result<patch::Patch, String> {
         let (position, bytes) = match (path, text.trim()) {
             ("", "") => return Err("a patch needs a path or a patch".to_owned()),
@@ -754,8 +757,8 @@ impl<'f> Build<'f> {
         for (field, text) in file.list::<String>("patchesStrategicMerge", &mut self.problems) {
             let itself = yaml::documents(text.as_bytes());
             let is_patch = itself.is_ok_and(|all| all.iter().any(Value::is_object));
-            let source_text = if is_patch { ("", text.as_str()) } else { (text.as_str(), "") };
-            let done = self.load(folder, file, &field, source_text).and_then(|patch| {
+            let (path, inline) = if is_patch { ("", text.as_str()) } else { (text.as_str(), "") };
+            let done = self.load(folder, file, &field, path, inline).and_then(|patch| {
                 match self.incomplete && !patch.finds_all(set) {
                     true => Ok(()),
                     false => patch::apply(set, &patch, None, Default::default(), &mut self.budget),
@@ -769,7 +772,7 @@ impl<'f> Build<'f> {
         let set = &mut NameIndex::new(set);
         for (field, entry) in file.list::<Patch>("patches", &mut self.problems) {
             let done =
-                self.load(folder, file, &field, (&entry.path, &entry.patch)).and_then(|patch| {
+                self.load(folder, file, &field, &entry.path, &entry.patch).and_then(|patch| {
                     match self.incomplete && !patch.finds_all(set) {
                         true if entry.target.is_none() => Ok(()),
                         _ => patch::apply(
@@ -789,7 +792,7 @@ impl<'f> Build<'f> {
         let set = &mut NameIndex::new(set);
         for (field, entry) in file.list::<Patch>("patchesJson6902", &mut self.problems) {
             let done =
-                self.load(folder, file, &field, (&entry.path, &entry.patch)).and_then(|patch| {
+                self.load(folder, file, &field, &entry.path, &entry.patch).and_then(|patch| {
                     patch::json_only(set, &patch, entry.target.as_ref(), &mut self.budget)
                 });
             self.check(file, &field, done);

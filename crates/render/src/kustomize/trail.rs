@@ -143,8 +143,7 @@ impl Stage {
         for list in ["patches", "patchesJson6902"] {
             let patches = file.list::<Patch>(list, &mut problems).into_iter().enumerate();
             entries.extend(
-                patches
-                    .filter_map(|(number, (_, patch))| self.entry((list, number), &patch, files)),
+                patches.filter_map(|(number, (_, patch))| self.entry(list, number, &patch, files)),
             );
         }
         let list = "patchesStrategicMerge";
@@ -155,14 +154,15 @@ impl Stage {
                 true => Patch { patch: text, ..Patch::default() },
                 false => Patch { path: text, ..Patch::default() },
             };
-            entries.extend(self.entry((list, number), &patch, files));
+            entries.extend(self.entry(list, number, &patch, files));
         }
         entries
     }
 
     fn entry(
         &self,
-        (list, number): (&'static str, usize),
+        list: &'static str,
+        number: usize,
         patch: &Patch,
         files: &mut dyn Files,
     ) -> Option<Entry> {

@@ -74,7 +74,8 @@ pub(super) enum End {
 /// Adds a text before or after every name, and to the other fields in `specs`.
 pub(super) fn rename(
     set: &mut [Resource],
-    (text, end): (&str, End),
+    text: &str,
+    end: End,
     specs: &[Spec<'_>],
     budget: &mut Budget,
 ) -> Result<(), String> {

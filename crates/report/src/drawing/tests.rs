@@ -11,7 +11,7 @@ use testutil::{Cluster, START};
 use super::{cluster_svg, tree_svg};
 use crate::tree;
 
-fn deployment(name: &str, (ready, desired): (u32, u32), problem: Option<&str>) -> Value {
+fn deployment(name: &str, ready: u32, desired: u32, problem: Option<&str>) -> Value {
     let condition = |reason: &str| {
         json!([{ "type": "Progressing", "status": "False", "reason": reason, "message": "",
             "lastUpdateTime": "2026-11-21T00:00:09Z", "lastTransitionTime": "2026-11-21T00:00:09Z" }])
@@ -70,9 +70,9 @@ fn a_drawing_names_what_has_a_fault_first() {
             cluster.pod("web-1", &format!("{node}-{pod}"), Some(node), status);
         }
     }
-    cluster.put(&deployment("shop/cart", (3, 3), None));
-    cluster.put(&deployment("shop/search", (1, 3), None));
-    cluster.put(&deployment("team-a/mailer", (0, 1), Some("FailedCreate")));
+    cluster.put(&deployment("shop/cart", 3, 3, None));
+    cluster.put(&deployment("shop/search", 1, 3, None));
+    cluster.put(&deployment("team-a/mailer", 0, 1, Some("FailedCreate")));
     for (number, subject, author, state) in [
         (1, "search: three replicas", "Ada", "Superseded"),
         (2, "mailer: 2.4", "Grace", "Degraded"),
@@ -101,7 +101,7 @@ fn a_drawing_of_a_large_cluster_is_small() {
     for number in 0..1200 {
         let problem = (number % 97 == 5).then_some("ProgressDeadlineExceeded");
         let ready = if problem.is_some() || number % 41 == 7 { 1 } else { 3 };
-        cluster.put(&deployment(&format!("shop/web-{number:04}"), (ready, 3), problem));
+        cluster.put(&deployment(&format!("shop/web-{number:04}"), ready, 3, problem));
     }
     (2..40).for_each(|number| cluster.node(&format!("worker-{number}")));
     let svg = shown("large.svg", cluster_svg(cluster.state.view()));

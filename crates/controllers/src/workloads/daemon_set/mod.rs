@@ -110,7 +110,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     };
     let wake_at = match revisions::sync(view, &owner, &mut batch) {
         Some(revisions) => {
-            take_step(view, (object, set), &revisions, &mut status, inputs, &mut batch)
+            take_step(view, object, set, &revisions, &mut status, inputs, &mut batch)
         }
         None => {
             status.collision_count = Some(status.collision_count.unwrap_or(0) + 1);
@@ -126,7 +126,8 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
 /// Creates and deletes the next pods, and updates the status; returns the time of the next step.
 fn take_step(
     view: &View,
-    (object, set): (&Object, &DaemonSet),
+    object: &Object,
+    set: &DaemonSet,
     revisions: &Revisions<'_>,
     status: &mut DaemonSetStatus,
     inputs: &Inputs<'_>,
@@ -149,7 +150,7 @@ fn take_step(
     };
     work.deletes.extend(lost);
     let wake_at = places.iter().filter_map(|place| place.next_look(now)).min();
-    let refused = carry_out(view, (object, set), revisions.hash(), &work, batch);
+    let refused = carry_out(view, object, set, revisions.hash(), &work, batch);
     count(status, object, &places);
     let mut conditions = recast(status.conditions.take());
     if tell_refusal(&mut conditions, refused.as_ref(), now)
@@ -173,7 +174,8 @@ fn take_step(
 /// Deletes and creates pods; returns the reason if a pod was refused.
 fn carry_out(
     view: &View,
-    (object, set): (&Object, &DaemonSet),
+    object: &Object,
+    set: &DaemonSet,
     hash: &str,
     work: &Work<'_>,
     batch: &mut Batch,
@@ -211,7 +213,7 @@ fn carry_out(
         pod
     };
     let creates = work.creates.iter().copied();
-    pod_creation::make(view, (object, NAME), creates, prefix, pod, batch).refused
+    pod_creation::make(view, object, NAME, creates, prefix, pod, batch).refused
 }
 
 /// Counts the pods for the status, as they were before this step.

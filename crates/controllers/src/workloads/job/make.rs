@@ -47,7 +47,7 @@ pub(super) fn create(
     let pod = |order: &&Order, prefix: &str, name: &str| {
         one(&spec.template, owner, prefix, name, **order)
     };
-    pod_creation::make(view, (owner, NAME), orders, prefix, pod, batch)
+    pod_creation::make(view, owner, NAME, orders, prefix, pod, batch)
 }
 
 fn one(template: &PodTemplateSpec, owner: &Object, prefix: &str, name: &str, order: Order) -> Pod {

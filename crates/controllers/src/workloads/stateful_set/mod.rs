@@ -274,10 +274,10 @@ impl<'a> Step<'a, '_> {
             };
             let old = (!rules.is_new(ordinal)).then(|| self.revisions.template(current)).flatten();
             let made = match old {
-                Some(template) => self.create(ordinal, (&template, current), &mut ledger),
+                Some(template) => self.create(ordinal, &template, current, &mut ledger),
                 None => {
                     let (template, newest) = (&self.set.spec.template, rules.newest);
-                    self.create(ordinal, (template, newest), &mut ledger)
+                    self.create(ordinal, template, newest, &mut ledger)
                 }
             };
             if let Err(why) = made {
@@ -327,7 +327,8 @@ impl<'a> Step<'a, '_> {
     fn create(
         &mut self,
         ordinal: i32,
-        (template, revision): (&PodTemplateSpec, &str),
+        template: &PodTemplateSpec,
+        revision: &str,
         ledger: &mut Ledger<'_>,
     ) -> Result<(), Refusal> {
         let pod = identity::pod(self.object, self.set, ordinal, template, revision);

@@ -76,10 +76,10 @@ pub fn renamed_pod(pod: &Object, name: &str) -> Value {
     value["metadata"]["name"] = name.into();
     let after = fresh_name(&value["metadata"]);
     let spec = &mut value["spec"];
-    rename(spec, "volumes", (&before, &after));
+    rename(spec, "volumes", &before, &after);
     for field in ["initContainers", "containers"] {
         for container in spec.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten() {
-            rename(container, "volumeMounts", (&before, &after));
+            rename(container, "volumeMounts", &before, &after);
         }
     }
     value
@@ -91,7 +91,7 @@ fn fresh_name(meta: &Value) -> String {
     format!("{PREFIX}{}", name_suffix(fnv1a(name.as_bytes())))
 }
 
-fn rename(of: &mut Value, field: &str, (before, after): (&str, &str)) {
+fn rename(of: &mut Value, field: &str, before: &str, after: &str) {
     let items = of.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten();
     for item in items.filter(|item| item["name"] == before) {
         item["name"] = after.into();

@@ -72,8 +72,12 @@ pub(crate) fn validate_of_pod(
             check.one_of(format!("{at}.{field}"), value, &known);
         }
     }
-    let profiles = (security.seccomp_profile.as_ref(), security.app_armor_profile.as_ref());
-    validate_profiles(at, profiles, check);
+    validate_profiles(
+        at,
+        security.seccomp_profile.as_ref(),
+        security.app_armor_profile.as_ref(),
+        check,
+    );
 }
 
 fn validate_sysctls(at: &str, security: &PodSecurityContext, spec: &PodSpec, check: &mut Check) {
@@ -141,8 +145,12 @@ pub(crate) fn validate(at: &str, c: &Container, spec: &PodSpec, check: &mut Chec
             check.invalid(&at, security, text);
         }
     }
-    let profiles = (security.seccomp_profile.as_ref(), security.app_armor_profile.as_ref());
-    validate_profiles(&at, profiles, check);
+    validate_profiles(
+        &at,
+        security.seccomp_profile.as_ref(),
+        security.app_armor_profile.as_ref(),
+        check,
+    );
 }
 
 /// Validates the id of a Linux user or group.
@@ -154,7 +162,8 @@ pub(crate) fn user_id(field: &str, id: Option<i64>, check: &mut Check) {
 
 fn validate_profiles(
     at: &str,
-    (seccomp, app_armor): (Option<&SeccompProfile>, Option<&AppArmorProfile>),
+    seccomp: Option<&SeccompProfile>,
+    app_armor: Option<&AppArmorProfile>,
     check: &mut Check,
 ) {
     if let Some(profile) = seccomp {
@@ -224,7 +233,7 @@ pub(crate) fn validate_annotations(
             check.invalid(&field, profile, text);
         }
         let at = at.replace("metadata.annotations", "spec");
-        validate_same_profile(&at, (name, profile), spec, check);
+        validate_same_profile(&at, name, profile, spec, check);
         check.warn(field, "deprecated since v1.30; use the \"appArmorProfile\" field instead");
     }
 }
@@ -232,7 +241,8 @@ pub(crate) fn validate_annotations(
 /// Refuses a container whose profile in the security context differs from the annotation.
 fn validate_same_profile(
     at: &str,
-    (name, annotation): (&str, &str),
+    name: &str,
+    annotation: &str,
     spec: &PodSpec,
     check: &mut Check,
 ) {

@@ -167,7 +167,7 @@ impl<'a> Gateways<'a> {
         for (object, gateway) in own {
             let listeners = gateway.spec.listeners.iter();
             let listeners =
-                listeners.map(|listener| all.judge((object, gateway), listener, &mut ports));
+                listeners.map(|listener| all.judge(object, gateway, listener, &mut ports));
             let listeners = listeners.collect();
             all.gateways.push(GatewayState { object, gateway, listeners });
         }
@@ -186,7 +186,8 @@ impl<'a> Gateways<'a> {
 
     fn judge(
         &self,
-        (object, gateway): (&Object, &Gateway),
+        object: &Object,
+        gateway: &Gateway,
         listener: &'a Listener,
         ports: &mut BTreeMap<u16, &'a str>,
     ) -> ListenerState<'a> {
