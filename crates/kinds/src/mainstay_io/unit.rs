@@ -60,7 +60,7 @@ impl GitSource {
     pub fn parent(&self) -> Option<&str> {
         let mut owners = self.metadata.owner_references.iter().flatten();
         let is_source =
-            |kind: &str, version: &str| kind == Self::KIND && version == crate::API_VERSION;
+            |kind: &str, version: &str| kind == Self::KIND && version == GitSource::API_VERSION;
         owners
             .find(|owner| {
                 owner.controller == Some(true) && is_source(&owner.kind, &owner.api_version)
