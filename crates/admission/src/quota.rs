@@ -56,7 +56,7 @@ impl<'a> Ledger<'a> {
             let adds: Amounts = usage::counted(self.view.kinds(), object, value, &page.hard);
             specified(attempt, stored, object, value, &page.hard)?;
             if !adds.is_empty() {
-                room(attempt, page, object, &adds)?;
+                check_quota(attempt, page, object, &adds)?;
                 added.push((stored.key().clone(), adds));
             }
         }
@@ -140,7 +140,7 @@ fn specified(
 }
 
 /// Refuses an object that would exceed a quota.
-fn room(
+fn check_quota(
     attempt: &Attempt<'_>,
     Page { stored, hard, used, .. }: &Page<'_>,
     object: &Object,

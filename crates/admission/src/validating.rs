@@ -74,8 +74,8 @@ impl<'a> Scene<'a> {
         rules: &PolicyRules,
         by: Option<&ParamRef>,
     ) -> Vec<Objection> {
-        let judge = |params: Option<&Value>| rules.judge(self.sight(params));
-        let (Some(kind), Some(by)) = (&spec.param_kind, by) else { return judge(None) };
+        let evaluate = |params: Option<&Value>| rules.evaluate(self.sight(params));
+        let (Some(kind), Some(by)) = (&spec.param_kind, by) else { return evaluate(None) };
         let refused = |message: String| {
             let ignored = spec.failure_policy.as_deref() == Some("Ignore");
             let one = Objection { message, reason: "Invalid".to_owned() };
@@ -93,7 +93,7 @@ impl<'a> Scene<'a> {
                  parameterNotFoundAction"
                     .to_owned(),
             ),
-            false => found.iter().flat_map(|params| judge(Some(&params.value()))).collect(),
+            false => found.iter().flat_map(|params| evaluate(Some(&params.value()))).collect(),
         }
     }
 

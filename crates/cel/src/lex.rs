@@ -2,7 +2,7 @@
 
 /// One word of a rule.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Word {
+pub(super) enum Token {
     Name(String),
     /// A name between back quotes, which may be any field.
     Quoted(String),
@@ -54,18 +54,18 @@ const SIGNS: [&str; 26] = [
     ":", ".", ",", "(", ")", "[", "]", "{", "}",
 ];
 
-/// All words of a text, each with its first byte; the last one is [`Word::End`].
-pub(super) fn words(text: &str) -> Result<Vec<(usize, Word)>, Wrong> {
+/// All words of a text, each with its first byte; the last one is [`Token::End`].
+pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token)>, Wrong> {
     let mut reader = Reader { text, at: 0 };
-    let mut words = Vec::new();
+    let mut tokens = Vec::new();
     loop {
         reader.skip();
         let at = reader.at;
-        let word = reader.word()?;
-        let is_end = word == Word::End;
-        words.push((at, word));
+        let token = reader.token()?;
+        let is_end = token == Token::End;
+        tokens.push((at, token));
         if is_end {
-            return Ok(words);
+            return Ok(tokens);
         }
     }
 }
@@ -104,15 +104,15 @@ impl<'a> Reader<'a> {
         &rest[..end]
     }
 
-    fn word(&mut self) -> Result<Word, Wrong> {
+    fn token(&mut self) -> Result<Token, Wrong> {
         let rest = self.rest();
-        let Some(first) = rest.chars().next() else { return Ok(Word::End) };
+        let Some(first) = rest.chars().next() else { return Ok(Token::End) };
         if let Some((prefix, quote)) = opening(rest) {
             return self.literal(prefix, quote);
         }
         if first.is_ascii_alphabetic() || first == '_' {
             let name = self.take_while(|c| c.is_ascii_alphanumeric() || c == '_');
-            return Ok(Word::Name(name.to_owned()));
+            return Ok(Token::Name(name.to_owned()));
         }
         let after_dot = rest.strip_prefix('.').and_then(|rest| rest.chars().next());
         if first.is_ascii_digit() || after_dot.is_some_and(|c| c.is_ascii_digit()) {
@@ -122,18 +122,18 @@ impl<'a> Reader<'a> {
             let Some(end) = rest[1..].find('`') else { return self.wrong(unreadable(rest)) };
             let name = &rest[1..=end];
             self.at += end + 2;
-            return Ok(Word::Quoted(name.to_owned()));
+            return Ok(Token::Quoted(name.to_owned()));
         }
         match SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
             Some(sign) => {
                 self.at += sign.len();
-                Ok(Word::Sign(sign))
+                Ok(Token::Sign(sign))
             }
             None => self.wrong(unreadable(&first.to_string())),
         }
     }
 
-    fn number(&mut self) -> Result<Word, Wrong> {
+    fn number(&mut self) -> Result<Token, Wrong> {
         let start = self.at;
         let hex = self.rest().strip_prefix("0x").or_else(|| self.rest().strip_prefix("0X"));
         if hex.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_hexdigit())) {
@@ -162,24 +162,24 @@ impl<'a> Reader<'a> {
             return self.whole(start, digits.parse().ok());
         }
         match digits.parse::<f64>() {
-            Ok(number) if number.is_finite() => Ok(Word::Double(number)),
+            Ok(number) if number.is_finite() => Ok(Token::Double(number)),
             _ => Err(Wrong::new(start, "invalid double literal")),
         }
     }
 
-    fn whole(&mut self, start: usize, number: Option<u64>) -> Result<Word, Wrong> {
+    fn whole(&mut self, start: usize, number: Option<u64>) -> Result<Token, Wrong> {
         let unsigned = self.rest().starts_with(['u', 'U']);
         self.at += usize::from(unsigned);
         match (number, unsigned) {
-            (Some(number), true) => Ok(Word::Uint(number)),
-            (Some(number), false) if number <= 1 << 63 => Ok(Word::Int(number)),
+            (Some(number), true) => Ok(Token::Uint(number)),
+            (Some(number), false) if number <= 1 << 63 => Ok(Token::Int(number)),
             (_, true) => Err(Wrong::new(start, "invalid uint literal")),
             (_, false) => Err(Wrong::new(start, "invalid int literal")),
         }
     }
 
     /// Reads a text or bytes literal with this prefix (`r`, `b`) and quote.
-    fn literal(&mut self, prefix: &str, quote: &str) -> Result<Word, Wrong> {
+    fn literal(&mut self, prefix: &str, quote: &str) -> Result<Token, Wrong> {
         let start = self.at;
         let is_raw = prefix.contains(['r', 'R']);
         let is_bytes = prefix.contains(['b', 'B']);
@@ -204,10 +204,10 @@ impl<'a> Reader<'a> {
             }
         }
         if is_bytes {
-            return Ok(Word::Bytes(bytes));
+            return Ok(Token::Bytes(bytes));
         }
         match String::from_utf8(bytes) {
-            Ok(text) => Ok(Word::Text(text)),
+            Ok(text) => Ok(Token::Text(text)),
             Err(_) => Err(Wrong::new(start, "invalid unicode code point")),
         }
     }

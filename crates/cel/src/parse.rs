@@ -6,7 +6,7 @@
 
 use super::{
     DEPTH_MAX,
-    lex::{self, RESERVED, Word, Wrong},
+    lex::{self, RESERVED, Token, Wrong},
     library,
     syntax::{Call, Expr, Loop, LoopKind, Node, Operator},
 };
@@ -30,16 +30,16 @@ const BINARY: [(&str, Operator, u8); 11] = [
 
 /// Parses a whole expression.
 pub(super) fn parse(text: &str) -> Parsed {
-    let mut parser = Parser { words: lex::words(text)?, next: 0, depth: 0 };
+    let mut parser = Parser { tokens: lex::tokens(text)?, next: 0, depth: 0 };
     let expr = parser.expression()?;
     match parser.peek() {
-        Word::End => Ok(expr),
+        Token::End => Ok(expr),
         _ => parser.unexpected("expecting <EOF>"),
     }
 }
 
 struct Parser {
-    words: Vec<(usize, Word)>,
+    tokens: Vec<(usize, Token)>,
     next: usize,
     /// The number of expressions that enclose the present one.
     depth: usize,
@@ -60,16 +60,16 @@ fn node(at: usize, node: Node) -> Parsed {
 }
 
 impl Parser {
-    fn peek(&self) -> &Word {
-        self.words.get(self.next).map_or(&Word::End, |(_, word)| word)
+    fn peek(&self) -> &Token {
+        self.tokens.get(self.next).map_or(&Token::End, |(_, token)| token)
     }
 
     fn at(&self) -> usize {
-        self.words.get(self.next).or(self.words.last()).map_or(0, |(at, _)| *at)
+        self.tokens.get(self.next).or(self.tokens.last()).map_or(0, |(at, _)| *at)
     }
 
     fn is(&self, sign: &str) -> bool {
-        matches!(self.peek(), Word::Sign(own) if *own == sign)
+        matches!(self.peek(), Token::Sign(own) if *own == sign)
     }
 
     /// Skips a sign if it is the next word, and returns its position.
@@ -90,13 +90,13 @@ impl Parser {
 
     fn unexpected<T>(&self, wanted: &str) -> Result<T, Wrong> {
         let found = match self.peek() {
-            Word::Name(name) | Word::Quoted(name) => name.clone(),
-            Word::Int(n) | Word::Uint(n) => n.to_string(),
-            Word::Double(n) => n.to_string(),
-            Word::Text(text) => format!("{text:?}"),
-            Word::Bytes(_) => "bytes".to_owned(),
-            Word::Sign(sign) => (*sign).to_owned(),
-            Word::End => "<EOF>".to_owned(),
+            Token::Name(name) | Token::Quoted(name) => name.clone(),
+            Token::Int(n) | Token::Uint(n) => n.to_string(),
+            Token::Double(n) => n.to_string(),
+            Token::Text(text) => format!("{text:?}"),
+            Token::Bytes(_) => "bytes".to_owned(),
+            Token::Sign(sign) => (*sign).to_owned(),
+            Token::End => "<EOF>".to_owned(),
         };
         Err(Wrong::new(self.at(), format!("Syntax error: mismatched input '{found}' {wanted}")))
     }
@@ -147,10 +147,10 @@ impl Parser {
 
     fn operator(&self) -> Option<(Operator, u8)> {
         match self.peek() {
-            Word::Sign(sign) => {
+            Token::Sign(sign) => {
                 BINARY.iter().find(|(own, ..)| own == sign).map(|(_, op, level)| (*op, *level))
             }
-            Word::Name(name) if name == "in" => Some((Operator::In, 1)),
+            Token::Name(name) if name == "in" => Some((Operator::In, 1)),
             _ => None,
         }
     }
@@ -188,13 +188,13 @@ impl Parser {
             return self.member();
         }
         match self.peek() {
-            Word::Int(amount) => {
+            Token::Int(amount) => {
                 let number = 0i64.checked_sub_unsigned(*amount);
                 let number = number.ok_or_else(|| Wrong::new(at, "invalid int literal"))?;
                 self.next += 1;
                 self.members(node(at, Node::Int(number))?)
             }
-            Word::Double(number) => {
+            Token::Double(number) => {
                 let number = -number;
                 self.next += 1;
                 self.members(node(at, Node::Double(number))?)
@@ -229,7 +229,7 @@ impl Parser {
                 let field = self.field()?;
                 of = node(at, Node::Select { of: Box::new(of), field, optional: true })?;
             } else if let Some(at) = self.take("[").or_else(|| self.take("[?")) {
-                let optional = matches!(self.words[self.next - 1].1, Word::Sign("[?"));
+                let optional = matches!(self.tokens[self.next - 1].1, Token::Sign("[?"));
                 let index = Box::new(self.expression()?);
                 self.need("]")?;
                 of = node(at, Node::Index { of: Box::new(of), index, optional })?;
@@ -259,7 +259,7 @@ impl Parser {
     }
 
     fn field(&mut self) -> Result<String, Wrong> {
-        let (Word::Name(name) | Word::Quoted(name)) = self.peek() else {
+        let (Token::Name(name) | Token::Quoted(name)) = self.peek() else {
             return self.unexpected("expecting IDENTIFIER");
         };
         let name = name.clone();
@@ -285,31 +285,31 @@ impl Parser {
 
     fn primary(&mut self) -> Parsed {
         let at = self.at();
-        let word = self.peek().clone();
+        let token = self.peek().clone();
         self.next += 1;
-        let literal = match word {
-            Word::Sign("(") => {
+        let literal = match token {
+            Token::Sign("(") => {
                 let inner = self.expression()?;
                 self.need(")")?;
                 return Ok(inner);
             }
-            Word::Sign("[") => return self.list_literal(at, false),
-            Word::Sign("[?") => return self.list_literal(at, true),
-            Word::Sign("{") => return self.map_literal(at),
-            Word::Sign(".") => {
+            Token::Sign("[") => return self.list_literal(at, false),
+            Token::Sign("[?") => return self.list_literal(at, true),
+            Token::Sign("{") => return self.map_literal(at),
+            Token::Sign(".") => {
                 let name = self.field()?;
                 return node(at, Node::Name(name));
             }
-            Word::Name(name) => return self.named(at, name),
-            Word::Int(amount) => match i64::try_from(amount) {
+            Token::Name(name) => return self.named(at, name),
+            Token::Int(amount) => match i64::try_from(amount) {
                 Ok(number) => Node::Int(number),
                 Err(_) => return Err(Wrong::new(at, "invalid int literal")),
             },
-            Word::Uint(number) => Node::Uint(number),
-            Word::Double(number) => Node::Double(number),
-            Word::Text(text) => Node::Text(text),
-            Word::Bytes(bytes) => Node::Bytes(bytes),
-            Word::Sign(_) | Word::Quoted(_) | Word::End => {
+            Token::Uint(number) => Node::Uint(number),
+            Token::Double(number) => Node::Double(number),
+            Token::Text(text) => Node::Text(text),
+            Token::Bytes(bytes) => Node::Bytes(bytes),
+            Token::Sign(_) | Token::Quoted(_) | Token::End => {
                 self.next -= 1;
                 return self.unexpected("expecting an expression");
             }

@@ -153,16 +153,23 @@ impl Batch {
 
     /// Records an event for users.
     pub fn event(&mut self, about: &Object, source: &str, reason: &str, message: String) {
-        self.say(about, source, false, reason, message);
+        self.new_event(about, source, false, reason, message);
     }
 
     /// Records a warning for users.
     pub fn warning(&mut self, about: &Object, source: &str, reason: &str, message: String) {
-        self.say(about, source, true, reason, message);
+        self.new_event(about, source, true, reason, message);
     }
 
-    fn say(&mut self, about: &Object, source: &str, warning: bool, reason: &str, message: String) {
-        self.tell(NewEvent {
+    fn new_event(
+        &mut self,
+        about: &Object,
+        source: &str,
+        warning: bool,
+        reason: &str,
+        message: String,
+    ) {
+        self.record_event(NewEvent {
             regarding: about.key().clone(),
             uid: about.uid().to_owned(),
             warning,
@@ -173,7 +180,7 @@ impl Batch {
     }
 
     /// Records an event that the caller has made.
-    pub fn tell(&mut self, event: NewEvent) {
+    pub fn record_event(&mut self, event: NewEvent) {
         self.add(Op::Event(event));
     }
 

@@ -54,11 +54,11 @@ impl Survivors {
 
     /// The number of survivors that are not yet pods of this cluster.
     pub fn waiting(&self, view: &View) -> usize {
-        self.homeless(view).count()
+        self.unadopted(view).count()
     }
 
     /// The survivors that are not yet pods of this cluster.
-    pub fn homeless<'a>(
+    pub fn unadopted<'a>(
         &'a self,
         view: &'a View,
     ) -> impl Iterator<Item = (&'a NodeName, &'a Survivor)> {
@@ -73,15 +73,15 @@ impl Survivors {
 
     /// The node of a survivor with this pod's name that is not a pod of this cluster.
     pub fn node_of<'a>(&'a self, view: &'a View, pod: &Key) -> Option<&'a NodeName> {
-        let mut homeless = self.homeless(view);
-        homeless.find(|(_, survivor)| survivor.pod.key() == pod).map(|(node, _)| node)
+        let mut unadopted = self.unadopted(view);
+        unadopted.find(|(_, survivor)| survivor.pod.key() == pod).map(|(node, _)| node)
     }
 
     /// The seconds in which a node has surely stopped its survivors that may exist only once, and
     /// whose successor could start elsewhere; `None` without such survivors. The node may be cut
     /// off before it hears that they must stop.
     pub fn stop_seconds(&self, view: &View, node: &NodeName) -> Option<i64> {
-        let of_node = self.homeless(view).filter(|(on, _)| *on == node).map(|(_, s)| &s.pod);
+        let of_node = self.unadopted(view).filter(|(on, _)| *on == node).map(|(_, s)| &s.pod);
         let is_followed = |pod: &Object| view.pods_on(node).any(|next| next.key() == pod.key());
         let grace =
             |pod: &Object| pod.view::<Pod>()?.spec.as_ref()?.termination_grace_period_seconds;
@@ -92,10 +92,10 @@ impl Survivors {
     /// The number of survivors of a ReplicaSet for which no waiting pod exists that they could
     /// replace.
     pub fn of_set(&self, view: &View, set: &Key) -> usize {
-        let homeless = self.homeless(view).filter(|(_, s)| home(&s.pod).as_ref() == Some(set));
+        let unadopted = self.unadopted(view).filter(|(_, s)| home(&s.pod).as_ref() == Some(set));
         let uid = view.object(set).map(Object::uid).unwrap_or_default();
         let waits = |pod: &&Object| pod.view::<Pod>().is_some_and(|pod| pods::node(pod).is_none());
-        homeless.count().saturating_sub(view.owned_by(uid).filter(waits).count())
+        unadopted.count().saturating_sub(view.owned_by(uid).filter(waits).count())
     }
 }
 

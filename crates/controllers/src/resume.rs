@@ -17,7 +17,6 @@ use state::{Command, View};
 
 use super::{
     cluster::{roster, token},
-    survivors,
     survivors::Patience,
 };
 

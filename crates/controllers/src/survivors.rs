@@ -71,7 +71,7 @@ impl<'a> Offers<'a> {
     /// The survivors of all nodes whose addresses are valid in this cluster.
     pub(super) fn of(view: &'a View, survivors: &'a Survivors) -> Self {
         let mut by_home: BTreeMap<Key, Vec<_>> = BTreeMap::new();
-        for (node, survivor) in survivors.homeless(view) {
+        for (node, survivor) in survivors.unadopted(view) {
             let good = !is_ending(survivor) && is_on(view, node, survivor);
             if let Some(home) = home(&survivor.pod).filter(|_| good) {
                 by_home.entry(home).or_default().push((node, survivor));
@@ -347,7 +347,7 @@ impl SettledView {
 
     /// Whether the cluster has decided on the survivors of a node: every source was read, and the
     /// controllers have handled the result.
-    fn has_judged(&self, node: &NodeName) -> bool {
+    fn has_decided(&self, node: &NodeName) -> bool {
         let has_commit = |(object, source): (&Object, &GitSource)| {
             self.view.head_of(&object.key().name).is_some()
                 || source.spec.is_by_unit() && source.status.admitted_commit.is_some()
@@ -437,7 +437,7 @@ impl NodeRejoin {
         }
         let in_time = self.until.is_none_or(|until| now < until);
         let patient = brought > 0 && in_time && !self.is_home;
-        if patient && !rested.has_judged(&self.node) {
+        if patient && !rested.has_decided(&self.node) {
             return Next::Wait(self.until);
         }
         let commands = self.arrive(view, survivors, now);

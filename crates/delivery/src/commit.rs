@@ -1,7 +1,7 @@
 //! The state of an admitted commit: in progress, healthy, degraded, or superseded.
 //!
 //! The running commit of a source shows the health of all its workloads. Whether a commit is rolled
-//! back depends only on its own rollout ([`rollout_status`]), which continues when a later commit
+//! back depends only on its own rollout (`rollout_status`), which continues when a later commit
 //! runs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,7 +128,7 @@ fn plan_source(
     for (id, status) in &mut judged {
         let name = CommitName::new(source, id);
         if rollout::is_open(status) {
-            wake_at.extend(rollout_status::judge(view, &name, status, &unready, inputs));
+            wake_at.extend(rollout_status::update(view, &name, status, &unready, inputs));
         }
         // A refused commit, and one that is rolled back, keeps its state.
         if name != *running {
@@ -137,7 +137,7 @@ fn plan_source(
             if status.timings.failed_at.is_none() {
                 commit_timings::note(view, &name, &mut status.timings, inputs.now);
             }
-            wake_at.extend(judge_health(id, head, status, &unready, health.count, inputs));
+            wake_at.extend(update_health(id, head, status, &unready, health.count, inputs));
         }
     }
     share_failures(view, source, &mut judged);
@@ -313,7 +313,7 @@ fn forget(view: &View, head: &CommitName, batch: &mut Batch) {
 
 /// Updates the status of the running commit from the health of all `count` workloads of its source;
 /// returns the time of the next check.
-fn judge_health(
+fn update_health(
     id: &CommitId,
     head: &Head,
     status: &mut CommitStatus,

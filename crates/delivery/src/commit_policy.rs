@@ -23,9 +23,11 @@ const POD_SECURITY: &str = "pod-security.kubernetes.io/";
 
 /// The problems and warnings, each with its file and line.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
-    pub(crate) problems: Vec<Problem>,
-    pub(crate) warnings: Vec<Problem>,
+pub struct Findings {
+    /// The reasons to refuse the commit.
+    pub problems: Vec<Problem>,
+    /// The findings that do not refuse the commit.
+    pub warnings: Vec<Problem>,
 }
 
 /// The user name that policies and webhooks see for the changes of a commit, because a commit has
@@ -34,7 +36,7 @@ pub const GIT_WRITER: &str = "mainstay:git";
 
 impl Findings {
     /// Checks one object of a commit with the policies that will exist after the commit.
-    fn ask_policies(
+    fn check_policies(
         &mut self,
         future: &View,
         origin: &Origin,
@@ -76,7 +78,7 @@ impl Findings {
 
 /// Checks the objects that a commit adds, changes or deletes. New pods get the same defaults as
 /// pods that are created through the API.
-pub fn judge(
+pub fn validate(
     view: &View,
     wanted: &mut [DesiredObject],
     deletes: &[Key],
@@ -90,11 +92,11 @@ pub fn judge(
     let has_policies = future.kinds().has_policies();
     for desired in wanted.iter().filter(|desired| has_policies && differs(desired)) {
         let old = view.object(desired.object.key());
-        judged.ask_policies(&future, &desired.origin, old, Some(&desired.object));
+        judged.check_policies(&future, &desired.origin, old, Some(&desired.object));
     }
     for key in deletes {
         if let Some((origin, old)) = view.origin(key).zip(view.object(key)) {
-            judged.ask_policies(&future, origin, Some(old), None);
+            judged.check_policies(&future, origin, Some(old), None);
         }
     }
     for desired in wanted {

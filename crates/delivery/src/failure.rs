@@ -204,7 +204,7 @@ pub(crate) fn repeated(
 }
 
 /// Whether a commit asks for another rollout of content that failed.
-pub(crate) fn asks_retry(trailers: &[(String, String)]) -> bool {
+pub(crate) fn requests_retry(trailers: &[(String, String)]) -> bool {
     purpose::trailer(trailers, RETRY_TRAILER).is_some_and(|value| value.eq_ignore_ascii_case("yes"))
 }
 

@@ -2,8 +2,8 @@
 //! can fail before its deadline.
 //!
 //! This is the case when no pod of the version is ready, and one of them has a hopeless container:
-//! it was restarted [`RESTARTS_MAX`] times, or its image could not be pulled [`PULLS_MAX`] times,
-//! or the node could not create it within [`BLOCKED_SECONDS`] for a known reason. The node reports
+//! it was restarted `RESTARTS_MAX` times, or its image could not be pulled `PULLS_MAX` times,
+//! or the node could not create it within `BLOCKED_SECONDS` for a known reason. The node reports
 //! each attempt, so in a slow cluster the decision only comes later.
 
 use controller_core::{Inputs, pods};

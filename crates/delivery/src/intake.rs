@@ -94,7 +94,7 @@ pub fn candidate(
     let suspects = suspects.as_ref();
     let options = options(view, name);
     problems.extend(manifests.problems(&options));
-    problems.extend(source_policy::trespasses(view, name, source, manifests));
+    problems.extend(source_policy::violations(view, name, source, manifests));
     problems.extend(freeze::problems(name, manifests, seen_at));
     if name == MAIN_SOURCE {
         problems.extend(source_order::problems(manifests));
@@ -145,12 +145,12 @@ pub fn candidate(
     if problems.is_empty() {
         problems.extend(commit_policy::broken_rules(view, &kinds, &wanted, |d| differs(view, d)));
         let judged =
-            commit_policy::judge(view, &mut wanted, &deletes, seen_at, |d| differs(view, d));
+            commit_policy::validate(view, &mut wanted, &deletes, seen_at, |d| differs(view, d));
         problems.extend(judged.problems);
         warnings.extend(judged.warnings);
     }
     let repetition = failure::repeated(view, manifests, &CommitName::new(name, &commit));
-    let may_repeat = purpose == CommitPurpose::Operation || failure::asks_retry(&trailers);
+    let may_repeat = purpose == CommitPurpose::Operation || failure::requests_retry(&trailers);
     let repeats = repetition.as_ref().filter(|_| problems.is_empty() && !may_repeat);
     let repeats = repeats.map(|repetition| repetition.commit.clone());
     problems.extend(repeats.as_ref().map(|earlier| failure::repeats(view, name, earlier)));

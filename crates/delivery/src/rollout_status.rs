@@ -34,7 +34,7 @@ pub(crate) fn deadline(status: &CommitStatus, since: Timestamp, inputs: &Inputs<
 }
 
 /// Updates the status of a commit whose rollout is in progress; returns the time of the next check.
-pub(crate) fn judge(
+pub(crate) fn update(
     view: &View,
     name: &CommitName,
     status: &mut CommitStatus,

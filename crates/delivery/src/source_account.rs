@@ -63,7 +63,7 @@ impl<'a> Account<'a> {
     }
 
     /// Whether the account lacks a verb for an object, with the rights that it has in `namespace`.
-    fn lacks(&self, verb: &str, key: &Key, namespace: &str) -> bool {
+    fn is_denied(&self, verb: &str, key: &Key, namespace: &str) -> bool {
         self.view.kinds().lookup(&key.kind).is_some_and(|info| {
             let request = ResourceRequest {
                 group: &info.group,
@@ -78,7 +78,7 @@ impl<'a> Account<'a> {
 
     /// The reason why the account may not use a verb on an object; `None` when it may.
     fn refusal(&self, verb: &str, key: &Key) -> Option<String> {
-        self.lacks(verb, key, &key.namespace)
+        self.is_denied(verb, key, &key.namespace)
             .then(|| format!("{} may not {verb} {key}: bind it to a role that may", self.name))
     }
 
@@ -94,7 +94,7 @@ impl<'a> Account<'a> {
             None if key.is::<Role>() || key.is::<ClusterRole>() => ("escalate", key.clone()),
             None => return None,
         };
-        if !self.lacks(verb, &role, &key.namespace) {
+        if !self.is_denied(verb, &role, &key.namespace) {
             return None;
         }
         let refusal = format!("{} may not {verb} {role}", self.name);

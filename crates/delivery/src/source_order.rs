@@ -26,7 +26,7 @@ pub fn waits_for(view: &View, name: &str, tip: &CommitId) -> Option<String> {
     if seen.or(runs) == Some(tip.as_str()) {
         return None;
     }
-    let why = spec.depends_on.iter().find_map(|other| lacks(view, spec, other, tip))?;
+    let why = spec.depends_on.iter().find_map(|other| why_not_ready(view, spec, other, tip))?;
     Some(format!("{} waits for {why}", tip.short()))
 }
 
@@ -46,7 +46,7 @@ pub fn is_due(view: &View, name: &str, now: Timestamp) -> bool {
 }
 
 /// The reason why a source that another depends on is not ready.
-fn lacks(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) -> Option<String> {
+fn why_not_ready(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) -> Option<String> {
     let Some(first) = view.get::<GitSource>("", name) else {
         return Some(format!("the source {name}, which does not exist"));
     };
@@ -64,7 +64,7 @@ fn lacks(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) -> Optio
         return Some(format!("the source {name}, which has not seen it yet"));
     }
     if first.spec.is_by_unit() {
-        let why = units::lacks(view, name, first).map(|(_, why)| why);
+        let why = units::why_not_ready(view, name, first).map(|(_, why)| why);
         return why.map(|why| format!("the source {name}, which is not ready: {why}"));
     }
     let Some(head) = view.head_of(name) else {

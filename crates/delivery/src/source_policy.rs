@@ -50,7 +50,7 @@ pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -
     let head = view.head_of(name).map(|head| &head.commit);
     let Some(source) = view.get::<GitSource>("", name) else { return head != Some(tip) };
     let GitSourceStatus { judged, refused_commit, .. } = &source.status;
-    let Some(judged) = judged.as_ref().filter(|_| is_judged_now(source)) else { return true };
+    let Some(judged) = judged.as_ref().filter(|_| is_validated_now(source)) else { return true };
     if source.spec.is_by_unit() {
         return units::is_news(source, tip);
     }
@@ -70,10 +70,10 @@ pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -
 
 /// Whether the newest commit of a source was judged under the source's present spec.
 pub fn is_judged(name: &str, source: &GitSource) -> bool {
-    name == MAIN_SOURCE || is_judged_now(source)
+    name == MAIN_SOURCE || is_validated_now(source)
 }
 
-fn is_judged_now(source: &GitSource) -> bool {
+fn is_validated_now(source: &GitSource) -> bool {
     let judged = source.status.judged.as_ref();
     judged.is_some_and(|judged| judged.generation == source.metadata.generation.unwrap_or_default())
 }
@@ -96,7 +96,7 @@ pub(crate) fn ready(source: &GitSource) -> Option<&Condition> {
 }
 
 /// The problems of objects in a commit that its source may not hold.
-pub(crate) fn trespasses(
+pub(crate) fn violations(
     view: &View,
     name: &str,
     spec: &GitSourceSpec,
@@ -286,7 +286,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         return ReconcileResult::default();
     };
     let mut changed = source.clone();
-    say(view, &mut changed, inputs.now);
+    write_status(view, &mut changed, inputs.now);
     let mut batch = Batch::default();
     if changed.status != source.status {
         batch.status(object, &changed.status);
@@ -295,9 +295,9 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
 }
 
 /// Writes the state of a source's newest commit into its status.
-fn say(view: &View, source: &mut GitSource, now: Timestamp) {
+fn write_status(view: &View, source: &mut GitSource, now: Timestamp) {
     if source.spec.is_by_unit() {
-        return units::say(view, source, now);
+        return units::write_status(view, source, now);
     }
     source.status.units = None;
     let name = source.metadata.name.clone().unwrap_or_default();
@@ -312,7 +312,7 @@ fn say(view: &View, source: &mut GitSource, now: Timestamp) {
     if let Some(why) = waits.and_then(|tip| source_order::waits_for(view, &name, &tip)) {
         return set_ready(source, "False", "DependencyNotReady", why, now);
     }
-    if source.status.refused_commit.is_some() || !is_judged_now(source) {
+    if source.status.refused_commit.is_some() || !is_validated_now(source) {
         // The running commit may not be the newest commit of the source.
         return;
     }

@@ -449,7 +449,11 @@ pub(crate) fn is_news(source: &GitSource, tip: &CommitId) -> bool {
 
 /// The reason why a source does not run its tip, in a word and in a sentence; `None` when all its
 /// units run it.
-pub(crate) fn lacks(view: &View, name: &str, source: &GitSource) -> Option<(&'static str, String)> {
+pub(crate) fn why_not_ready(
+    view: &View,
+    name: &str,
+    source: &GitSource,
+) -> Option<(&'static str, String)> {
     let status = &source.status;
     let tip = status.observed_commit.as_deref().and_then(CommitId::parse);
     let more = |n: usize| if n > 1 { format!(" (and {} more)", n - 1) } else { String::new() };
@@ -488,7 +492,7 @@ fn is_ready(unit: &GitSource) -> bool {
 }
 
 /// The number of ready units, and the reason why the others are not ready.
-pub(crate) fn words(units: &GitSourceUnits, why: Option<String>) -> String {
+pub(crate) fn summary(units: &GitSourceUnits, why: Option<String>) -> String {
     let many = match units.count {
         1 => format!("{} of 1 unit is ready", units.ready),
         n => format!("{} of {n} units are ready", units.ready),
@@ -559,12 +563,12 @@ fn follow(view: &View, key: &Key, _inputs: &Inputs<'_>) -> ReconcileResult {
 }
 
 /// Writes the state of a source's units into its status.
-pub(crate) fn say(view: &View, source: &mut GitSource, now: Timestamp) {
+pub(crate) fn write_status(view: &View, source: &mut GitSource, now: Timestamp) {
     let name = source.metadata.name.clone().unwrap_or_default();
     let units = count(view, &name);
-    let lacks = waits(view, &name, source).or_else(|| lacks(view, &name, source));
+    let lacks = waits(view, &name, source).or_else(|| why_not_ready(view, &name, source));
     let (status, reason) = lacks.as_ref().map_or(("True", "Healthy"), |(why, _)| ("False", why));
-    let message = words(&units, lacks.as_ref().map(|(_, why)| why.clone()));
+    let message = summary(&units, lacks.as_ref().map(|(_, why)| why.clone()));
     source.status.units = Some(units);
     source_policy::set_ready(source, status, reason, message, now);
 }

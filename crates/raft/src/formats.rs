@@ -25,7 +25,7 @@ use super::{
 const EVERY: Duration = Duration::from_secs(5);
 
 /// The time within which another server must answer.
-const ASK_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<M: StateMachine> RaftNode<M> {
     /// The newest format of entries that every member reads; [`FORMAT_MIN`] until each of them has
@@ -90,7 +90,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
         for member in &others {
             let connect = || Connection::new(dial.clone(), member);
             let connection = connections.entry(place(member)).or_insert_with(connect);
-            answers.note(member.id, connection.ask(Kind::Format, &(), ASK_MAX).await);
+            answers.note(member.id, connection.request(Kind::Format, &(), REQUEST_TIMEOUT).await);
         }
         let ids = || others.iter().map(|member| member.id);
         let format = answers.newest(ids(), newest);

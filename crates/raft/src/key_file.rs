@@ -4,16 +4,20 @@
 //! with `#` are skipped. The server reads the file again and again, so that a new key needs no
 //! restart.
 
-use std::fs::DirBuilder;
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::{
+    fs::DirBuilder,
+    io::{self, ErrorKind, Write},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::disk::{Disk, sync_dir};
-use super::keys::{Keys, Secret};
-use super::{Error, JOIN_ANEW};
+use super::{
+    Error, REJOIN_ADVICE,
+    disk::{Disk, sync_dir},
+    keys::{Keys, Secret},
+};
 
 /// The first lines of a file that the log makes.
 const ABOUT: &str = "\
@@ -56,7 +60,7 @@ impl KeyFile {
             hint: format!(
                 "nothing was changed: put the file back. For a new server make one with `openssl \
                  rand -hex 32 > {path}`. If no copy is left, nobody can read what it encrypted. \
-                 {JOIN_ANEW}"
+                 {REJOIN_ADVICE}"
             ),
         }
     }
@@ -146,8 +150,7 @@ fn secret(line: &str) -> Option<Secret> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use super::super::RealDisk;
-    use super::*;
+    use super::{super::RealDisk, *};
 
     #[test]
     fn each_line_is_a_key() {

@@ -5,19 +5,21 @@
 //! draws its own salt and numbers its messages. So no two messages have the same key and nonce, not
 //! even after a crash, after years, or when a copy of the folder is used by itself.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::BTreeMap,
+    fmt, io,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
 
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::digest::{SHA256, digest};
-use ring::hkdf::{HKDF_SHA256, Prk, Salt};
-use ring::rand::{SecureRandom, SystemRandom};
+use ring::{
+    aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
+    digest::{SHA256, digest},
+    hkdf::{HKDF_SHA256, Prk, Salt},
+    rand::{SecureRandom, SystemRandom},
+};
 
-use super::mutex::lock;
-use super::{Error, JOIN_ANEW};
+use super::{Error, REJOIN_ADVICE, mutex::lock};
 
 /// The bytes of a key.
 pub(super) type Secret = [u8; 32];
@@ -158,7 +160,7 @@ impl Keys {
             what: format!("{place} is encrypted with the key {id}, which is not in {file}"),
             hint: format!(
                 "nothing was changed: add the line with this key again, from a copy of the file, \
-                 and start again. Without the key nobody can read this log. {JOIN_ANEW}"
+                 and start again. Without the key nobody can read this log. {REJOIN_ADVICE}"
             ),
         })
     }

@@ -19,11 +19,11 @@ use super::{
 };
 
 /// The time within which another server must answer whether it could lead.
-const ASK_MAX: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The time between two looks at the disk, and between two attempts to hand over the lead when no
 /// other server could take it.
-const LOOK: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A reason to hand over the lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,14 +85,14 @@ impl<M: StateMachine> RaftNode<M> {
             return !self.0.could_lead();
         }
         let mut connection = Connection::new(self.0.dial.clone(), member);
-        matches!(connection.ask(Kind::CouldLead, &false, ASK_MAX).await, Ok(false))
+        matches!(connection.request(Kind::CouldLead, &false, REQUEST_TIMEOUT).await, Ok(false))
     }
 
     /// Asks another server whether it could lead. This comes before the hand-over, since a refused
     /// hand-over leaves the cluster without a leader until an election is over.
     async fn could_lead(&self, member: &Member, quick: bool) -> bool {
         let mut connection = Connection::new(self.0.dial.clone(), member);
-        match connection.ask(Kind::CouldLead, &quick, ASK_MAX).await {
+        match connection.request(Kind::CouldLead, &quick, REQUEST_TIMEOUT).await {
             Ok(could) => could,
             // An older server does not know this request, and closes the connection.
             Err(error) => error.kind() == io::ErrorKind::UnexpectedEof,
@@ -148,7 +148,7 @@ pub(super) async fn make_way<M: StateMachine>(inner: Weak<Inner<M>>) {
             changed = full.changed() => if changed.is_err() { return },
             changed = role.changed() => if changed.is_err() { return },
             () = tokio::time::sleep_until(votes_from), if holds_votes => {}
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
     }
 }

@@ -70,7 +70,7 @@ pub use types::NodeId;
 pub use values::{Config, Digest, Divergence, Metrics, Peer, ProposeError, ReadError, Role};
 
 /// The advice for a server that lost entries or votes.
-const JOIN_ANEW: &str = "With other servers alive: stop this one, remove its folder, and let it \
+const REJOIN_ADVICE: &str = "With other servers alive: stop this one, remove its folder, and let it \
      join again under the same address (`mainstay token create --for server` on one of them prints \
      how): it takes its own place. If the machine does not come back, `mainstay server remove \
      <address>` on one of them takes it out of the cluster";

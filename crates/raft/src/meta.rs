@@ -6,17 +6,21 @@
 //! never brings an older vote back, since the other slot has the same content. The file is written
 //! in place, so that a vote can be stored on a full disk.
 
-use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs::{File, OpenOptions},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
 
 use serde::{Deserialize, Serialize};
 
-use super::disk::Disk;
-use super::stored::{self, FirstVersion};
-use super::types::{LogId, Vote};
-use super::{Error, JOIN_ANEW};
+use super::{
+    Error, REJOIN_ADVICE,
+    disk::Disk,
+    stored::{self, FirstVersion},
+    types::{LogId, Vote},
+};
 
 /// Bytes of one slot: a file system block, so that the slots never share one.
 const SLOT_BYTES: usize = 4096;
@@ -84,7 +88,7 @@ impl MetaFile {
             return Err(Error::Damaged {
                 what: format!("{} is damaged in both copies", path.display()),
                 hint: format!(
-                    "how this server voted is lost, so it may not vote again. {JOIN_ANEW}"
+                    "how this server voted is lost, so it may not vote again. {REJOIN_ADVICE}"
                 ),
             });
         };

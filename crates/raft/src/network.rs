@@ -149,7 +149,7 @@ impl Connection {
     }
 
     /// Sends one request and reads its answer; connects first when necessary.
-    pub(super) async fn ask<Q: Serialize, A: DeserializeOwned>(
+    pub(super) async fn request<Q: Serialize, A: DeserializeOwned>(
         &mut self,
         kind: Kind,
         request: &Q,
@@ -257,7 +257,7 @@ impl RaftNetworkV2<Types> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = To { to: Some(self.id), request };
-        let answer = self.ask(Kind::Vote, &request, option.hard_ttl()).await;
+        let answer = self.request(Kind::Vote, &request, option.hard_ttl()).await;
         answer.map_err(|error| unreachable(&error).into())
     }
 
@@ -267,7 +267,7 @@ impl RaftNetworkV2<Types> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = To { to: Some(self.id), request };
-        let answer = self.ask(Kind::PreVote, &request, option.hard_ttl()).await;
+        let answer = self.request(Kind::PreVote, &request, option.hard_ttl()).await;
         answer.map_err(|error| unreachable(&error).into())
     }
 
@@ -299,7 +299,7 @@ impl RaftNetworkV2<Types> for Connection {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let request = To { to: Some(self.id), request };
-        let answer = self.ask(Kind::Transfer, &request, option.hard_ttl()).await;
+        let answer = self.request(Kind::Transfer, &request, option.hard_ttl()).await;
         answer.map_err(|error| unreachable(&error).into())
     }
 }

@@ -224,7 +224,7 @@ impl<M: StateMachine> RaftNode<M> {
                 let fresh = || Connection::new(self.0.dial.clone(), &leader);
                 let connection = peer.get_or_insert_with(fresh);
                 let left = deadline.saturating_duration_since(Instant::now());
-                match connection.ask(Kind::ReadIndex, &(), left).await {
+                match connection.request(Kind::ReadIndex, &(), left).await {
                     Ok(index) => return Ok(index),
                     // The leader may have failed or lost the lead: find the present leader.
                     Err(error) => {
@@ -274,7 +274,7 @@ impl<M: StateMachine> RaftNode<M> {
         let mut compared = Vec::new();
         for peer in self.members().into_iter().filter(|member| member.id != self.0.id) {
             let mut connection = Connection::new(self.0.dial.clone(), &peer);
-            let answer = connection.ask(Kind::Digests, &(), self.0.config.timeout).await;
+            let answer = connection.request(Kind::Digests, &(), self.0.config.timeout).await;
             let theirs: Vec<Digest> = match answer {
                 Ok(theirs) => theirs,
                 Err(error) => {

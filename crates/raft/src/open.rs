@@ -1,22 +1,24 @@
 //! Opens the log: reads it, repairs the effects of a crash, and refuses worse damage.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, OpenOptions};
-use std::io;
-use std::path::Path;
-use std::sync::atomic::AtomicU64;
-use std::sync::mpsc::channel;
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{File, OpenOptions},
+    io,
+    path::Path,
+    sync::{Arc, Mutex, atomic::AtomicU64, mpsc::channel},
+};
 
-use super::disk::private_dir;
-use super::flush::Flusher;
-use super::log::{FsyncTimes, Handle, Inner, Log, Options, Slot, StoreState, next_of};
-use super::meta::{Meta, MetaFile};
-use super::pace::Pace;
-use super::recover::{LiveEntry, Scan, Tail, newer, scan};
-use super::segments::{Spare, segment_path};
-use super::types::{LogId, term_of};
-use super::{Error, JOIN_ANEW};
+use super::{
+    Error, REJOIN_ADVICE,
+    disk::private_dir,
+    flush::Flusher,
+    log::{FsyncTimes, Handle, Inner, Log, Options, Slot, StoreState, next_of},
+    meta::{Meta, MetaFile},
+    pace::Pace,
+    recover::{LiveEntry, Scan, Tail, newer, scan},
+    segments::{Spare, segment_path},
+    types::{LogId, term_of},
+};
 
 impl Log {
     /// Opens or creates the log in a directory, and repairs the effects of a crash.
@@ -142,7 +144,7 @@ fn gone(what: &str) -> Error {
     Error::Damaged {
         what: what.into(),
         hint: format!(
-            "nothing here says how much is lost. {JOIN_ANEW}. Without any: restore the folder from \
+            "nothing here says how much is lost. {REJOIN_ADVICE}. Without any: restore the folder from \
              a backup"
         ),
     }

@@ -1,22 +1,28 @@
 //! The segment files of the log: their names, and the segment that is prepared ahead.
 
-use std::fs::{File, OpenOptions};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
-use std::time::Duration;
+use std::{
+    fs::{File, OpenOptions},
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Condvar, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::sync::watch;
 
-use super::disk::{Disk, is_full, sync_dir};
-use super::mutex::lock;
+use super::{
+    disk::{Disk, is_full, sync_dir},
+    mutex::lock,
+};
 
 /// The time between two attempts to write to a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(250);
 
 /// The time between two checks of the free space while no segment must be prepared.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The path of a segment.
 pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
@@ -68,7 +74,7 @@ impl Spare {
 
     /// Updates `low` from the free space. After a shortage twice as much space is required, so that
     /// `low` does not change with every file.
-    fn look(&self, free: io::Result<u64>, bytes: u64) {
+    fn update_low_space(&self, free: io::Result<u64>, bytes: u64) {
         let Ok(free) = free else { return };
         let enough = if *self.low.borrow() { 2 * bytes } else { bytes };
         let low = free < enough || self.is_full();
@@ -88,9 +94,9 @@ impl Spare {
                 SpareState::Stop => return,
                 SpareState::Wanted => drop(state),
                 SpareState::Ready | SpareState::Failed(_) => {
-                    let waited = self.changed.wait_timeout(state, LOOK_EVERY);
+                    let waited = self.changed.wait_timeout(state, CHECK_INTERVAL);
                     drop(waited.unwrap_or_else(PoisonError::into_inner));
-                    self.look(disk.free(dir), bytes);
+                    self.update_low_space(disk.free(dir), bytes);
                     continue;
                 }
             }

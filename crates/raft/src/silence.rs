@@ -16,7 +16,7 @@ use super::{
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// The time between two checks.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks while this node leads, since other nodes do not hear from all servers. Ends with the
 /// node.
@@ -35,7 +35,7 @@ pub(super) async fn watch<M: StateMachine>(inner: Weak<Inner<M>>) {
             }
         }
         drop(node);
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

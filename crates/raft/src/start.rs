@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    Error, FORMAT_MIN, JOIN_ANEW, StateMachine,
+    Error, FORMAT_MIN, REJOIN_ADVICE, StateMachine,
     disk::{Disk, PRIVATE, private_dir, sync_dir},
     formats,
     keys::Keys,
@@ -240,14 +240,14 @@ fn node_id(dir: &Path, disk: &dyn Disk) -> Result<NodeId, Error> {
         let text = std::fs::read_to_string(&path).map_err(Error::io(at()))?;
         let damaged = || Error::Damaged {
             what: format!("{} holds no id", path.display()),
-            hint: format!("restore it from a backup. {JOIN_ANEW}"),
+            hint: format!("restore it from a backup. {REJOIN_ADVICE}"),
         };
         return Ok(id_of(&uuid::Uuid::parse_str(text.trim()).map_err(|_| damaged())?));
     }
     if dir.join("log").exists() {
         return Err(Error::Damaged {
             what: format!("{} is missing beside a log", path.display()),
-            hint: format!("restore it from a backup. {JOIN_ANEW}"),
+            hint: format!("restore it from a backup. {REJOIN_ADVICE}"),
         });
     }
     let uuid = uuid::Uuid::new_v4();

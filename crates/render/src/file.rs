@@ -217,7 +217,7 @@ fn read_objects(documents: Vec<yaml::Document>, reader: &Reader<'_>, result: &mu
 
 /// The file after its objects of custom kinds were validated by the definitions; `None` when it has
 /// no such objects.
-pub(super) fn judge_custom(file: &FileResult, kinds: &Kinds) -> Option<FileResult> {
+pub(super) fn validate_custom(file: &FileResult, kinds: &Kinds) -> Option<FileResult> {
     if file.custom.is_empty() {
         return None;
     }
@@ -449,7 +449,7 @@ fn admit(
     match kinds.admit(value, Strictness::Strict) {
         Ok(admitted) => {
             for warning in &admitted.warnings {
-                push(spot, &mut result.warnings, || tell(spot, info, warning));
+                push(spot, &mut result.warnings, || to_problem(spot, info, warning));
             }
             for fault in kinds::order_faults(&admitted.object) {
                 push(spot, &mut result.problems, || {
@@ -465,7 +465,7 @@ fn admit(
         }
         Err(errors) => {
             for error in &errors {
-                push(spot, &mut result.problems, || tell(spot, info, error));
+                push(spot, &mut result.problems, || to_problem(spot, info, error));
             }
         }
     }
@@ -476,7 +476,7 @@ fn other_file(spot: &Spot<'_>, result: &FileResult) -> Option<SmolStr> {
     Some(spot.reader.path).filter(|path| *path != result.path).map(SmolStr::from)
 }
 
-fn tell(spot: &Spot<'_>, info: Option<&KindInfo>, error: &FieldError) -> Problem {
+fn to_problem(spot: &Spot<'_>, info: Option<&KindInfo>, error: &FieldError) -> Problem {
     let mut message = error.detail.clone();
     if error.reason == Reason::Unknown {
         let (parent, name) = error.field.rsplit_once('.').unwrap_or(("", &error.field));

@@ -14,7 +14,7 @@ use kinds::Kinds;
 use model::{GroupKind, Key, Problem};
 use smol_str::SmolStr;
 
-use super::{FileResult, Layout, RenderedObject, file::judge_custom};
+use super::{FileResult, Layout, RenderedObject, file::validate_custom};
 
 /// Namespaces that every cluster has.
 const BUILT_IN: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
@@ -134,7 +134,7 @@ impl Manifests {
     pub fn with_custom(&self, kinds: &Kinds, touched: &mut BTreeSet<Key>) -> Self {
         let mut whole = self.clone();
         let files = self.custom.iter().filter_map(|path| self.files.get(path));
-        let judged = files.filter_map(|file| judge_custom(file, kinds));
+        let judged = files.filter_map(|file| validate_custom(file, kinds));
         judged.for_each(|file| whole.put(Arc::new(file), touched));
         whole
     }

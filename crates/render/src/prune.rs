@@ -97,11 +97,11 @@ pub fn deletion_of(key: &Key) -> String {
 
 /// Whether the trailers approve that data are deleted; if not, what to write there.
 pub fn approval(trailers: &[(String, String)]) -> Result<(), String> {
-    if approved(trailers) { Ok(()) } else { Err(ask(trailers)) }
+    if approved(trailers) { Ok(()) } else { Err(approval_advice(trailers)) }
 }
 
 /// The advice to add the trailer, or to correct a trailer that approves nothing.
-fn ask(trailers: &[(String, String)]) -> String {
+fn approval_advice(trailers: &[(String, String)]) -> String {
     match answers(trailers).next() {
         None => format!(
             "if that is intended, add the trailer \"{TRAILER}: yes\" to the commit message, or run \

@@ -230,7 +230,7 @@ impl Cluster {
         let mut refusals: Vec<_> = match &demand {
             Ok(demand) => {
                 let (_, affinity_state) =
-                    self.memory.look(demand, &mut self.node_index, &self.pod_groups);
+                    self.memory.evaluate(demand, &mut self.node_index, &self.pod_groups);
                 let living = self.node_index.living();
                 let refusal = |(at, node): (usize, &NodeState)| {
                     (
@@ -261,7 +261,7 @@ impl Cluster {
             None => return Err(Why::default()),
         };
         let (node_fit, affinity_state) =
-            self.memory.look(&demand, &mut self.node_index, &self.pod_groups);
+            self.memory.evaluate(&demand, &mut self.node_index, &self.pod_groups);
         let around = &affinity_state.around;
         let (mut nodes, mut scores): (Vec<usize>, Vec<i64>) = match around.closes_nodes() {
             true => node_fit.fitting().filter(|(at, _)| around.refusal(*at).is_none()).unzip(),
@@ -305,7 +305,7 @@ fn reasons(
     if let Some(why) = filter::refusal(demand, node) {
         return vec![why];
     }
-    let missing = filter::lacks(demand, node, &node.load);
+    let missing = filter::insufficient_resources(demand, node, &node.load);
     if missing.is_empty() {
         around.refusal(at).map(str::to_owned).into_iter().collect()
     } else {

@@ -59,17 +59,21 @@ fn lacks_volumes(demand: &PodDemand<'_>, node: &NodeState) -> Option<String> {
 }
 
 /// Whether a node with this load has enough room for a pod.
-pub(super) fn has_room(demand: &PodDemand<'_>, node: &NodeState, load: &Load) -> bool {
+pub(super) fn has_capacity(demand: &PodDemand<'_>, node: &NodeState, load: &Load) -> bool {
     let (requested, all, used) = (&demand.share.requests, &node.facts.allocatable, &load.requested);
     load.pods < node.facts.pods_max
         && !is_short(requested.cpu, all.cpu, used.cpu)
         && !is_short(requested.memory, all.memory, used.memory)
         && (requested.other.is_empty() && demand.share.ports.is_empty()
-            || lacks(demand, node, load).is_empty())
+            || insufficient_resources(demand, node, load).is_empty())
 }
 
 /// The resources that a node with this load lacks for a pod.
-pub(super) fn lacks(demand: &PodDemand<'_>, node: &NodeState, load: &Load) -> Vec<String> {
+pub(super) fn insufficient_resources(
+    demand: &PodDemand<'_>,
+    node: &NodeState,
+    load: &Load,
+) -> Vec<String> {
     if demand.share.ports.iter().any(|port| load.ports.iter().any(|taken| taken.meets(port))) {
         return vec!["node(s) didn't have free ports for the requested pod ports".to_owned()];
     }

@@ -2,9 +2,9 @@
 //!
 //! In: a pod and a [`View`] (or a [`Cluster`] from a View, to place many pods together). Out: the
 //! name of a node, or the reason ([`Why`]) in Kubernetes' words; for a pod that fits nowhere, the
-//! [`Room`] that the eviction of pods with lower priority would make; for a running pod, a node
-//! that would spread the load more evenly. `controllers::cluster` calls; nothing here writes,
-//! evicts, or reads a clock. The same View and pod give the same node.
+//! [`PreemptionCandidate`] where evicting pods of lower priority would make it fit; for a running
+//! pod, a node that would spread the load more evenly. `controllers::cluster` calls; nothing here
+//! writes, evicts, or reads a clock. The same View and pod give the same node.
 
 pub mod claim_data;
 mod cluster;
@@ -30,7 +30,7 @@ use std::{collections::BTreeMap, fmt};
 pub use cluster::Cluster;
 pub use demand::shared_host_port;
 pub use filter::{Eligibility, eligibility};
-pub use preempt::{Budget, Preemption, Room, may_preempt};
+pub use preempt::{Budget, Preemption, PreemptionCandidate, may_preempt};
 pub use request::{Amounts, requests};
 pub use terms::ZONE_LABEL;
 

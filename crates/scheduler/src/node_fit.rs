@@ -31,12 +31,13 @@ impl NodeFit {
             disliked: weigh(filter::disliked),
             preferred: weigh(filter::preferred),
         };
-        (0..node_index.nodes.len()).for_each(|node| node_fit.look_again(demand, node_index, node));
+        (0..node_index.nodes.len())
+            .for_each(|node| node_fit.recheck_resources(demand, node_index, node));
         node_fit
     }
 
     /// Checks the free resources of a node again, after pods started or ended there.
-    pub(super) fn look_again(
+    pub(super) fn recheck_resources(
         &mut self,
         demand: &PodDemand<'_>,
         node_index: &NodeIndex,
@@ -45,8 +46,8 @@ impl NodeFit {
         // A node that was added later has no entry.
         if let Some(true) = self.is_open.get(node) {
             let state = &node_index.nodes[node];
-            let has_room = filter::has_room(demand, state, &state.load);
-            self.room[node] = has_room.then(|| score::of_room(demand, state));
+            let has_capacity = filter::has_capacity(demand, state, &state.load);
+            self.room[node] = has_capacity.then(|| score::resource_score(demand, state));
         }
     }
 

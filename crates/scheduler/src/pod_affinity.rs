@@ -81,11 +81,11 @@ impl PodAffinityRules {
             soft: spreads(soft),
             pod: pod.clone(),
         };
-        around.look_at(node_index, pod_groups);
+        around.refresh(node_index, pod_groups);
         around
     }
 
-    fn look_at(&mut self, node_index: &NodeIndex, pod_groups: &PodGroups) {
+    fn refresh(&mut self, node_index: &NodeIndex, pod_groups: &PodGroups) {
         let by_owner = |spread: &Spread| matches!(spread.constraint.alike, Alike::Owned(_));
         let is_modest = self.pod.affinity.is_empty() && self.spreads().all(by_owner);
         // There may be many crowds, but only a few matter to a pod without conditions.

@@ -44,9 +44,9 @@ impl Budget {
     }
 }
 
-/// Room for a pod on a node.
+/// A node that fits a pod once other pods are evicted.
 #[derive(Debug)]
-pub struct Room<'a> {
+pub struct PreemptionCandidate<'a> {
     /// The node.
     pub node: NodeName,
     /// The pods to evict; empty when the pods that are already leaving make enough room.
@@ -90,13 +90,17 @@ impl<'a> Preemption<'a> {
 
     /// The node that gets room for a pod by evicting the fewest and least important pods. `None`
     /// when no eviction would help.
-    pub fn make_room(&mut self, cluster: &mut Cluster, pod: &Object) -> Option<Room<'a>> {
+    pub fn find_preemption(
+        &mut self,
+        cluster: &mut Cluster,
+        pod: &Object,
+    ) -> Option<PreemptionCandidate<'a>> {
         let demand = cluster.demand(pod)?.ok().filter(|demand| may_preempt(demand.spec))?;
         if !cluster.has_lower(pod) {
             return None;
         }
         let Cluster { node_index, pod_groups, memory, .. } = cluster;
-        let (_, affinity_state) = memory.look(&demand, node_index, pod_groups);
+        let (_, affinity_state) = memory.evaluate(&demand, node_index, pod_groups);
         let node_index = &*node_index;
         let status = pod.view::<Pod>()?.status.as_ref();
         let nominated = status.and_then(|status| status.nominated_node_name.as_deref());
@@ -115,7 +119,10 @@ impl<'a> Preemption<'a> {
         });
         let best = options.min_by(|a, b| (&a.0, a.1, a.2).cmp(&(&b.0, b.1, b.2)))?;
         let (.., node, victims) = best;
-        Some(Room { node: node.name.clone(), victims: self.evict(&node.name, &victims) })
+        Some(PreemptionCandidate {
+            node: node.name.clone(),
+            victims: self.evict(&node.name, &victims),
+        })
     }
 
     fn find_tenants(&mut self, node: &NodeName) {
@@ -228,7 +235,8 @@ impl Trial<'_> {
 
     fn fits(&mut self, demand: &PodDemand<'_>) -> bool {
         self.around.recount();
-        filter::has_room(demand, self.node, &self.load) && self.around.refusal(self.at).is_none()
+        filter::has_capacity(demand, self.node, &self.load)
+            && self.around.refusal(self.at).is_none()
     }
 }
 

@@ -55,7 +55,7 @@ fn normalized(scores: Vec<i64>, reverse: bool) -> Vec<i64> {
 }
 
 /// How well a pod fits into the free resources of a node.
-pub(super) fn of_room(demand: &PodDemand<'_>, node: &NodeState) -> i64 {
+pub(super) fn resource_score(demand: &PodDemand<'_>, node: &NodeState) -> i64 {
     least_allocated(demand, node) + balanced(demand, node)
 }
 

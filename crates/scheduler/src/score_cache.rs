@@ -65,7 +65,7 @@ impl ScoreCache {
     }
 
     /// How the nodes suit a pod now.
-    pub(super) fn look(
+    pub(super) fn evaluate(
         &mut self,
         demand: &PodDemand<'_>,
         node_index: &mut NodeIndex,
@@ -86,7 +86,7 @@ impl ScoreCache {
             Memo { value, steps }
         });
         for step in &self.steps[node_fit.steps..] {
-            node_fit.value.look_again(demand, node_index, step.node);
+            node_fit.value.recheck_resources(demand, node_index, step.node);
         }
         let affinity_state = self.outlooks.entry(signature.name).or_insert_with(|| {
             let around = PodAffinityRules::of(demand, &signature.who, node_index, pod_groups);

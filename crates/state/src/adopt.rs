@@ -9,7 +9,7 @@ use smol_str::SmolStr;
 use super::{
     apply::{Context, State},
     command::{Adopt, Base, DesiredObject, Expect, Refusal},
-    merge::{Writer, is_made_anew, wanted},
+    merge::{Writer, is_recreated, wanted},
     view::{Head, is_hook},
 };
 use crate::MAIN_SOURCE;
@@ -169,7 +169,7 @@ impl State {
             self.view.note_drift(&key);
             return Ok(());
         }
-        let is_anew = base.map_or_else(|| is_made_anew(&self.view, &object), |base| base.is_anew);
+        let is_anew = base.map_or_else(|| is_recreated(&self.view, &object), |base| base.is_anew);
         if is_anew {
             self.remove(&key);
         }

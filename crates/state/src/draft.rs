@@ -11,7 +11,7 @@ use super::{
         MergeResult, Op, Outcome, Part, Refusal,
     },
     merge::{
-        Writer, is_built_in, is_made_anew, merge_for_entry, new_node, parsed, revision_of, wanted,
+        Writer, is_built_in, is_recreated, merge_for_entry, new_node, parsed, revision_of, wanted,
     },
     view::{View, is_hook},
 };
@@ -133,7 +133,7 @@ impl Merger<'_> {
             return Ok(());
         }
         let live = self.view.object(key);
-        let is_anew = is_made_anew(self.view, &desired.object);
+        let is_anew = is_recreated(self.view, &desired.object);
         let onto = live.filter(|_| !is_anew);
         let value = merge_for_entry(self.view, key, wanted(desired, live), onto, Writer::Git)?;
         let base = Base::of(&value, live, is_anew);

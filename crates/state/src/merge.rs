@@ -123,7 +123,7 @@ pub(super) fn merge(
 
 /// Whether an object of a commit replaces the stored one instead of changing it: a hook runs again,
 /// and a Job with another template is another Job. The pods of the old object are deleted with it.
-pub(super) fn is_made_anew(view: &View, object: &Object) -> bool {
+pub(super) fn is_recreated(view: &View, object: &Object) -> bool {
     let other = |live: &Object| view.kinds.adopt(live, object).is_err();
     view.object(object.key()).is_some_and(|live| {
         !has_finalizers(&live.value())

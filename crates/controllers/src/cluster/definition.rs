@@ -52,7 +52,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let Some((object, typed)) = found else { return ReconcileResult::default() };
     let ops = match object.is_terminating() {
         true => end(view, object, typed, inputs.now),
-        false => ask_again(view, object, inputs.now).into_iter().collect(),
+        false => retry_names(view, object, inputs.now).into_iter().collect(),
     };
     let commands = if ops.is_empty() { Vec::new() } else { vec![Command::Write(ops)] };
     ReconcileResult { commands, ..ReconcileResult::default() }
@@ -109,7 +109,7 @@ fn in_progress(object: &Object, now: Timestamp) -> Option<Op> {
 }
 
 /// Stores a definition again when it would now get names that it lacks.
-fn ask_again(view: &View, object: &Object, now: Timestamp) -> Option<Op> {
+fn retry_names(view: &View, object: &Object, now: Timestamp) -> Option<Op> {
     let others = view.list::<CustomResourceDefinition>(None).map(|(_, other)| other);
     let (before, mut after) = (object.value(), object.value());
     kinds::accept_names(&mut after, others, now);

@@ -13,7 +13,7 @@ use state::{Command, NewEvent, Op, View};
 const TURNS_SECONDS_MAX: i64 = 600;
 
 /// Seconds between two events about the same name: the machines alternate several times a second.
-const TELL_SECONDS: i64 = 60;
+const EVENT_INTERVAL_SECONDS: i64 = 60;
 
 /// The reason why a machine may not join as this node: another machine has the name, as far as the
 /// cluster knows. `machine` is the machine id, empty when unknown; `has_session` says whether an
@@ -92,7 +92,7 @@ impl Namesakes {
         };
         let both = first == again && now < since.plus_seconds(TURNS_SECONDS_MAX);
         let warned_lately =
-            turns.last_warning.is_some_and(|at| now < at.plus_seconds(TELL_SECONDS));
+            turns.last_warning.is_some_and(|at| now < at.plus_seconds(EVENT_INTERVAL_SECONDS));
         if !both || warned_lately {
             return None;
         }

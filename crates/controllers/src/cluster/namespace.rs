@@ -146,7 +146,7 @@ fn empty(view: &View, namespace: &Object, now: Timestamp, batch: &mut Batch) {
     others.retain(|f| f != CONTENT);
     let held = !others.is_empty() || namespace.meta().finalizers.iter().flatten().count() > 0;
     if held || !remains.objects.is_empty() {
-        remains.tell(left.status.get_or_insert_default(), now);
+        remains.set_conditions(left.status.get_or_insert_default(), now);
     }
     if left.status != typed.status {
         batch.status(namespace, &left.status);
@@ -180,7 +180,7 @@ impl Remains {
 
     /// Writes the conditions that `kubectl describe namespace` shows. Discovery and deletion
     /// themselves cannot fail: State knows all kinds and makes the deletions.
-    fn tell(&self, status: &mut NamespaceStatus, now: Timestamp) {
+    fn set_conditions(&self, status: &mut NamespaceStatus, now: Timestamp) {
         let list = |counts: &BTreeMap<String, usize>, between: &str, what: &str| {
             let each = counts.iter().map(|(name, count)| format!("{name}{between}{count}{what}"));
             each.collect::<Vec<_>>().join(", ")

@@ -11,7 +11,7 @@ use k8s_openapi::api::{
     storage::v1::StorageClass,
 };
 use model::{GroupKind, Key, NodeName, Object, Timestamp};
-use scheduler::{Cluster, Preemption, Room, Why, may_preempt};
+use scheduler::{Cluster, Preemption, PreemptionCandidate, Why, may_preempt};
 use state::{Change, Command, View};
 
 use super::{eviction, pod_group};
@@ -161,7 +161,7 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
         let owner = object.controller_uid();
         let known = owner.and_then(|uid| failed.get(uid)).filter(|(other, _)| is_alike(other, pod));
         if let Some((_, why)) = known {
-            explain(object, pod, Wait::for_room(pod, why), inputs.now, &mut plan);
+            explain(object, pod, Wait::insufficient_resources(pod, why), inputs.now, &mut plan);
             continue;
         }
         let why = match cluster.place(object) {
@@ -174,13 +174,13 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
         };
         let preemption = preemption
             .get_or_insert_with(|| Preemption::of(view, disruption::budgets(view, inputs.now)));
-        if let Some(room) = preemption.make_room(cluster, object) {
+        if let Some(room) = preemption.find_preemption(cluster, object) {
             // Later pods in the queue must not take this room.
             cluster.assume(object, &room.node);
             preempt(object, pod, &why, room, inputs.now, &mut plan);
             continue;
         }
-        explain(object, pod, Wait::for_room(pod, &why), inputs.now, &mut plan);
+        explain(object, pod, Wait::insufficient_resources(pod, &why), inputs.now, &mut plan);
         if let Some(uid) = owner {
             failed.insert(uid, (pod, why));
         }
@@ -232,7 +232,7 @@ fn place_group(
     for ((object, pod), node) in members.into_iter().zip(nodes) {
         match node {
             Ok(node) => bind(object, &node, plan),
-            Err(why) => explain(object, pod, Wait::for_room(pod, &why), now, plan),
+            Err(why) => explain(object, pod, Wait::insufficient_resources(pod, &why), now, plan),
         }
     }
 }
@@ -242,11 +242,11 @@ fn preempt(
     object: &Object,
     pod: &Pod,
     why: &Why,
-    room: Room<'_>,
+    candidate: PreemptionCandidate<'_>,
     now: Timestamp,
     plan: &mut ReconcileResult,
 ) {
-    let Room { node, victims } = room;
+    let PreemptionCandidate { node, victims } = candidate;
     let mut batch = Batch::default();
     for victim in victims {
         let Some(of) = victim.view::<Pod>() else { continue };
@@ -304,7 +304,7 @@ impl Wait {
     }
 
     /// No node has room for the pod, and evictions cannot make room.
-    fn for_room(pod: &Pod, why: &Why) -> Self {
+    fn insufficient_resources(pod: &Pod, why: &Why) -> Self {
         let polite = pod.spec.as_ref().is_some_and(|spec| !may_preempt(spec));
         let more = if polite { POLITE } else { "" };
         Self::new(UNSCHEDULABLE, format!("{why}{more}"))

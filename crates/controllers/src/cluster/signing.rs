@@ -83,7 +83,7 @@ pub fn due(view: &View) -> Vec<Order<'_>> {
         approved && !answered && !object.is_terminating()
     })
     .filter_map(|(object, request)| {
-        let answer = judge(&request.spec)?;
+        let answer = evaluate(&request.spec)?;
         Some(Order { object, request, answer })
     })
     .collect()
@@ -96,7 +96,7 @@ fn has(request: &CertificateSigningRequest, kind: &str) -> bool {
 
 /// The certificate for a request, or the reason for a refusal; `None` when another signer handles
 /// the request.
-fn judge(spec: &CertificateSigningRequestSpec) -> Option<Result<Grant, String>> {
+fn evaluate(spec: &CertificateSigningRequestSpec) -> Option<Result<Grant, String>> {
     let rule = match spec.signer_name.as_str() {
         CLIENT => client,
         NODE_CLIENT => node_client,

@@ -204,7 +204,9 @@ fn wanted(view: &View, directory: &str) -> BTreeMap<Key, CertificateOrder> {
         all.entry(secret.clone()).or_insert_with(new).hosts.insert(host);
     };
     let classes: Vec<&IngressClass> = view.list(None).map(|(_, class)| class).collect();
-    for (object, ingress) in view.list::<Ingress>(None).filter(|(object, _)| asks(object)) {
+    for (object, ingress) in
+        view.list::<Ingress>(None).filter(|(object, _)| requests_certificates(object))
+    {
         if is_own_ingress(ingress, classes.iter().copied()) {
             let hosts = tls_hosts(ingress).into_iter();
             hosts.for_each(|(host, secret)| {
@@ -212,7 +214,9 @@ fn wanted(view: &View, directory: &str) -> BTreeMap<Key, CertificateOrder> {
             });
         }
     }
-    for (object, gateway) in view.list::<Gateway>(None).filter(|(object, _)| asks(object)) {
+    for (object, gateway) in
+        view.list::<Gateway>(None).filter(|(object, _)| requests_certificates(object))
+    {
         if is_own_gateway(gateway, view.get::<GatewayClass>("", &gateway.spec.gateway_class_name)) {
             gateway_hosts(gateway).into_iter().for_each(|(host, secret)| add(object, host, secret));
         }
@@ -221,7 +225,7 @@ fn wanted(view: &View, directory: &str) -> BTreeMap<Key, CertificateOrder> {
 }
 
 /// Whether an object asks for certificates.
-fn asks(object: &Object) -> bool {
+fn requests_certificates(object: &Object) -> bool {
     let is_issued = ISSUERS.iter().any(|name| object.annotation(name).is_some());
     !object.is_terminating() && (is_issued || object.annotation(TLS_ACME) == Some("true"))
 }

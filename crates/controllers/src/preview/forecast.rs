@@ -13,7 +13,8 @@ use controller_core::{
     pods,
     stateful_set::{claims_of, may_claim},
 };
-use delivery::{candidate::is_done, commit_policy, health::newest_pods};
+use delivery::{candidate::is_done, commit_policy};
+use health::newest_pods;
 use k8s_openapi::{
     api::{
         apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},

@@ -181,7 +181,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
         }
         Binding::Wait(wait) => {
             status.phase = Some("Pending".to_owned());
-            say(view, object, &wait, &mut batch);
+            record_event_once(view, object, &wait, &mut batch);
         }
     }
     if changed {
@@ -516,7 +516,7 @@ fn bind(
                 let message = "the StorageClass does not allow larger volumes \
                                (allowVolumeExpansion); the volume stays as it is";
                 let wait = Wait::fault("VolumeResizeFailed", message);
-                say(view, object, &wait, batch);
+                record_event_once(view, object, &wait, batch);
             }
         }
     }
@@ -587,7 +587,7 @@ fn note_size(
 }
 
 /// Records an event with the reason, unless the same event is still stored.
-fn say(view: &View, object: &Object, wait: &Wait, batch: &mut Batch) {
+fn record_event_once(view: &View, object: &Object, wait: &Wait, batch: &mut Batch) {
     let event = NewEvent {
         regarding: object.key().clone(),
         uid: object.uid().to_owned(),
@@ -597,6 +597,6 @@ fn say(view: &View, object: &Object, wait: &Wait, batch: &mut Batch) {
         source: NAME.to_owned(),
     };
     if view.last_said(&event).is_none() {
-        batch.tell(event);
+        batch.record_event(event);
     }
 }

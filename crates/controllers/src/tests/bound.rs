@@ -1,4 +1,4 @@
-use delivery::commit_policy::judge;
+use delivery::commit_policy::validate;
 use model::{CommitId, Key, Object};
 use serde_json::{Value, json};
 use state::{DesiredObject, MAIN_SOURCE, Origin};
@@ -28,7 +28,7 @@ fn wanted(objects: &[Value]) -> Vec<DesiredObject> {
 /// The problems and warnings of a commit with these objects.
 fn findings(world: &World, objects: &[Value], deletes: &[Key]) -> (Vec<String>, Vec<String>) {
     let mut wanted = wanted(objects);
-    let judged = judge(world.view(), &mut wanted, deletes, world.now, |_| true);
+    let judged = validate(world.view(), &mut wanted, deletes, world.now, |_| true);
     let lines = |list: Vec<model::Problem>| list.iter().map(ToString::to_string).collect();
     (lines(judged.problems), lines(judged.warnings))
 }
@@ -94,7 +94,7 @@ fn a_pod_of_a_commit_is_complete() {
     });
     let mut wanted =
         wanted(&[class, limits, pod("p", "1", json!({ "priorityClassName": "high" }))]);
-    let judged = judge(world.view(), &mut wanted, &[], world.now, |_| true);
+    let judged = validate(world.view(), &mut wanted, &[], world.now, |_| true);
     assert_eq!(judged.problems, []);
     let spec = Object::value(&wanted[2].object)["spec"].clone();
     assert_eq!(spec["priority"], 1000);

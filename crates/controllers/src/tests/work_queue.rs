@@ -14,7 +14,7 @@ use crate::{WorkQueue, work_queue::ROUND_COMMANDS_MAX};
 fn a_round_costs_what_changed() {
     let (last_heard, unheard, timing) = (BTreeMap::new(), BTreeSet::new(), Timing::default());
     let (survivors, pool) = (Survivors::default(), Pool::default());
-    let witnesses = crate::Witnesses::default();
+    let witnesses = controller_core::Witnesses::default();
     let at = |now| Inputs {
         now: Timestamp(now),
         last_heard: &last_heard,

@@ -26,28 +26,28 @@ where
 
 /// Sets or removes the condition that pods are refused; returns whether it changed. A message that
 /// differs only in the pod's name is not a change, since each refused pod has another name.
-pub(super) fn tell_refusal(
+pub(super) fn set_refusal_condition(
     conditions: &mut Option<Vec<Condition>>,
     refused: Option<&Refusal>,
     now: Timestamp,
 ) -> bool {
     let same = |text: &str| refused.is_some_and(|refused| text.ends_with(&refused.why));
     let message = refused.map(Refusal::to_string);
-    tell(conditions, FAILURE, "FailedCreate", message, same, now)
+    set_condition(conditions, FAILURE, "FailedCreate", message, same, now)
 }
 
 /// Sets or removes the condition that a workload waits before it starts; returns whether it
 /// changed.
-pub(super) fn tell_wait(
+pub(super) fn set_waiting_condition(
     conditions: &mut Option<Vec<Condition>>,
     held: Option<&str>,
     now: Timestamp,
 ) -> bool {
     let message = held.map(str::to_owned);
-    tell(conditions, WAITING, "Ordered", message, |text| held == Some(text), now)
+    set_condition(conditions, WAITING, "Ordered", message, |text| held == Some(text), now)
 }
 
-fn tell(
+fn set_condition(
     conditions: &mut Option<Vec<Condition>>,
     kind: &str,
     reason: &str,

@@ -27,7 +27,7 @@ fn remove(status: &mut DeploymentStatus, kind: &str) {
 }
 
 /// A condition without its times.
-struct Says<'a> {
+struct ConditionFields<'a> {
     kind: &'a str,
     status: &'a str,
     reason: &'a str,
@@ -35,7 +35,7 @@ struct Says<'a> {
 }
 
 /// Sets a condition, unless its status and reason are unchanged.
-fn set(status: &mut DeploymentStatus, says: Says<'_>, now: Timestamp) {
+fn set(status: &mut DeploymentStatus, says: ConditionFields<'_>, now: Timestamp) {
     let text = |c: &Option<String>| c.clone().unwrap_or_default();
     let before = get(status, says.kind);
     if before.is_some_and(|c| text(&c.status) == says.status && text(&c.reason) == says.reason) {
@@ -48,7 +48,7 @@ fn set(status: &mut DeploymentStatus, says: Says<'_>, now: Timestamp) {
 
 fn put(
     status: &mut DeploymentStatus,
-    says: Says<'_>,
+    says: ConditionFields<'_>,
     since: k8s_openapi::apimachinery::pkg::apis::meta::v1::Time,
     now: Timestamp,
 ) {
@@ -63,8 +63,8 @@ fn put(
     });
 }
 
-fn progressing<'a>(status: &'a str, reason: &'a str, message: String) -> Says<'a> {
-    Says { kind: PROGRESSING, status, reason, message }
+fn progressing<'a>(status: &'a str, reason: &'a str, message: String) -> ConditionFields<'a> {
+    ConditionFields { kind: PROGRESSING, status, reason, message }
 }
 
 /// Writes the condition that a Deployment was paused or resumed; a timeout is not overwritten.
@@ -96,7 +96,7 @@ pub(super) fn note_wait(rollout: &mut Rollout<'_>, why: Option<&str>) -> bool {
     remove(&mut rollout.status, WAITING);
     if let Some(why) = why {
         let message = why.to_owned();
-        let says = Says { kind: WAITING, status: "True", reason: "Ordered", message };
+        let says = ConditionFields { kind: WAITING, status: "True", reason: "Ordered", message };
         put(&mut rollout.status, says, rollout.inputs.now.to_time(), rollout.inputs.now);
     }
     true
@@ -189,12 +189,13 @@ fn counted(rollout: &Rollout<'_>) -> DeploymentStatus {
             "Deployment does not have minimum availability.",
         ),
     };
-    let says = Says { kind: "Available", status: answer, reason, message: text.to_owned() };
+    let says =
+        ConditionFields { kind: "Available", status: answer, reason, message: text.to_owned() };
     set(&mut status, says, rollout.inputs.now);
     // When `maxUnavailable` covers all replicas, `Available` is true without a single pod.
     if enough && available == 0 && rollout.desired() > 0 {
         let (reason, message) = ("NoReplicasAvailable", "No pod is available.".to_owned());
-        let says = Says { kind: health::UNAVAILABLE, status: "True", reason, message };
+        let says = ConditionFields { kind: health::UNAVAILABLE, status: "True", reason, message };
         set(&mut status, says, rollout.inputs.now);
     } else {
         remove(&mut status, health::UNAVAILABLE);
@@ -278,7 +279,7 @@ fn report_failures(rollout: &Rollout<'_>, status: &mut DeploymentStatus) {
         Some(failure) => {
             let reason = failure.reason.unwrap_or_default();
             let message = failure.message.unwrap_or_default();
-            let says = Says { kind: KIND, status: "True", reason: &reason, message };
+            let says = ConditionFields { kind: KIND, status: "True", reason: &reason, message };
             set(status, says, rollout.inputs.now);
         }
     }

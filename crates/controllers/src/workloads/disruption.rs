@@ -91,12 +91,12 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
             status.current_healthy = Some(healthy);
             status.disruptions_allowed = Some(allowed);
             let reason = if allowed > 0 { "SufficientPods" } else { "InsufficientPods" };
-            tell(&mut status, allowed > 0, reason, String::new(), generation, inputs.now);
+            set_condition(&mut status, allowed > 0, reason, String::new(), generation, inputs.now);
         }
         Err(why) => {
             // No pod may be evicted while the desired number of pods is unknown.
             status.disruptions_allowed = Some(0);
-            tell(&mut status, false, "SyncFailed", why, generation, inputs.now);
+            set_condition(&mut status, false, "SyncFailed", why, generation, inputs.now);
         }
     }
     let times = noted.into_iter().map(|(pod, at)| (pod, at.to_time()));
@@ -234,7 +234,7 @@ fn count(n: usize) -> i32 {
     i32::try_from(n).unwrap_or(i32::MAX)
 }
 
-fn tell(
+fn set_condition(
     status: &mut PodDisruptionBudgetStatus,
     allowed: bool,
     reason: &str,

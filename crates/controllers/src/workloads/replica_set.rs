@@ -28,7 +28,7 @@ use state::{Change, View};
 
 use super::{
     availability::Availability,
-    conditions::{FAILURE, recast, tell_refusal},
+    conditions::{FAILURE, recast, set_refusal_condition},
     owners, pod_creation,
     pod_creation::{BURST_MAX, CreationResult, pod_of},
 };
@@ -184,7 +184,7 @@ fn plan<T: Replicas>(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileRe
     }
     let (mut status, mut wake_at) =
         status(object, set, &active, made.count, terminating, inputs.now);
-    if tell_refusal(&mut status.conditions, made.refused.as_ref(), inputs.now)
+    if set_refusal_condition(&mut status.conditions, made.refused.as_ref(), inputs.now)
         && let Some(refused) = &made.refused
     {
         batch.warning(object, T::NAME, "FailedCreate", format!("Error creating: {refused}"));

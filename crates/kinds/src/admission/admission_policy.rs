@@ -29,7 +29,7 @@ use crate::{
 const ANNOTATIONS_MAX: usize = 20;
 const ACTIONS: [&str; 3] = ["Audit", "Deny", "Warn"];
 /// The subresources that policies apply to; the empty name is the object itself.
-const JUDGED: [&str; 5] = ["", "*", "ephemeralcontainers", "resize", "status"];
+const CHECKED_SUBRESOURCES: [&str; 5] = ["", "*", "ephemeralcontainers", "resize", "status"];
 const REASONS: [&str; 3] = ["Forbidden", "Invalid", "RequestEntityTooLarge"];
 
 impl Kind for ValidatingAdmissionPolicy {
@@ -83,7 +83,7 @@ fn not_acted_on(spec: &ValidatingAdmissionPolicySpec, check: &mut Check) {
         }
         for resource in rule.resources.iter().flatten() {
             let subresource = resource.split_once('/').map_or("", |(_, subresource)| subresource);
-            if !JUDGED.contains(&subresource) {
+            if !CHECKED_SUBRESOURCES.contains(&subresource) {
                 check.warn(format!("{at}.resources"), format!("{resource}: {TEXT}"));
             }
         }

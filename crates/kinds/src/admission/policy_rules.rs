@@ -131,7 +131,7 @@ impl PolicyRules {
     }
 
     /// The objections of the policy to a write.
-    pub fn judge(&self, sight: Sight<'_>) -> Vec<Objection> {
+    pub fn evaluate(&self, sight: Sight<'_>) -> Vec<Objection> {
         let mut bindings = sight.bindings();
         let mut left = OBJECT_COST_MAX;
         match are_met(&self.conditions, &bindings, &mut left) {

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, civil, tz};
 use model::Timestamp;
 
 /// Words for whole schedules, with their fields.
-const WORDS: [(&str, &str); 7] = [
+const DESCRIPTORS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
     ("@annually", "0 0 1 1 *"),
     ("@monthly", "0 0 1 * *"),
@@ -89,7 +89,7 @@ pub(crate) fn read(schedule: &str) -> Result<Schedule, String> {
         return interval(every).map(Schedule::Every).ok_or_else(wrong);
     }
     if schedule.starts_with('@') {
-        let known = WORDS.iter().find(|(word, _)| *word == schedule);
+        let known = DESCRIPTORS.iter().find(|(word, _)| *word == schedule);
         let (_, meant) = known.ok_or_else(|| format!("unrecognized descriptor: {schedule}"))?;
         return read(meant);
     }

@@ -121,7 +121,7 @@ fn tidy(value: &mut Value) {
                 if !stays_whole(key) {
                     tidy(inner);
                 }
-                !says_nothing(key, inner)
+                !is_empty_value(key, inner)
             });
             // `type: ""` of a host path means "do not check"; the field is a pointer in Kubernetes.
             if let Some(path) = map.get_mut("hostPath").and_then(Value::as_object_mut)
@@ -144,9 +144,9 @@ fn tidy(value: &mut Value) {
 /// Whether [`tidy`] would leave a value unchanged.
 pub(crate) fn is_tidy(value: &Value) -> bool {
     match value {
-        Value::Object(map) => map
-            .iter()
-            .all(|(key, inner)| !says_nothing(key, inner) && (stays_whole(key) || is_tidy(inner))),
+        Value::Object(map) => map.iter().all(|(key, inner)| {
+            !is_empty_value(key, inner) && (stays_whole(key) || is_tidy(inner))
+        }),
         Value::Array(items) => items.iter().all(is_tidy),
         _ => true,
     }
@@ -157,7 +157,7 @@ fn stays_whole(key: &str) -> bool {
     WRITTEN_WHOLE.contains(&key) || TEXT_MAPS.contains(&key)
 }
 
-fn says_nothing(key: &str, value: &Value) -> bool {
+fn is_empty_value(key: &str, value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(flag) => !flag && FALSE_IS_ABSENT.contains(&key),

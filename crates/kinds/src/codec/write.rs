@@ -101,7 +101,7 @@ impl Kinds {
     /// entry of the log must be applied without the cost of the rules.
     pub fn judge(&self, live: Option<&Object>, new: &Object) -> Result<(), Vec<FieldError>> {
         match self.lookup(&new.key().kind).map(|info| (info, &info.nature)) {
-            Some((info, Nature::Custom(custom))) => custom.judge(info, live, new),
+            Some((info, Nature::Custom(custom))) => custom.validate_rules(info, live, new),
             _ => Ok(()),
         }
     }

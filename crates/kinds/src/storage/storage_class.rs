@@ -45,8 +45,8 @@ impl Kind for StorageClass {
         check.one_of("volumeBindingMode", mode, &["Immediate", "WaitForFirstConsumer"]);
         let topologies = self.allowed_topologies.as_deref().unwrap_or_default();
         for (i, term) in topologies.iter().enumerate() {
-            let says_nothing = term.match_label_expressions.as_ref().is_none_or(Vec::is_empty);
-            if says_nothing || topologies[..i].contains(term) {
+            let is_empty_value = term.match_label_expressions.as_ref().is_none_or(Vec::is_empty);
+            if is_empty_value || topologies[..i].contains(term) {
                 check.duplicate(format!("allowedTopologies[{i}].matchLabelExpressions"), "");
             }
             let expressions = term.match_label_expressions.as_deref().unwrap_or_default();

@@ -229,7 +229,7 @@ async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
     let request = openraft::raft::VoteRequest::<Types>::new(Vote::new(99, 7), None);
     let request = To { to: Some(member.id), request };
     let mut connection = Connection::new(Arc::new(TcpDial), &member);
-    let answer = connection.ask(Kind::PreVote, &request, PATIENCE).await;
+    let answer = connection.request(Kind::PreVote, &request, PATIENCE).await;
     let answer: openraft::raft::VoteResponse<Types> = answer.unwrap();
     assert!(!answer.vote_granted, "the candidate lacks entries");
     assert!(restart.elapsed() >= VOTE_HOLD_MAX);

@@ -111,10 +111,10 @@ impl Entry {
     }
 
     fn find(&self, tree: &mut Tree<'_>, key: &str) -> Option<EntryForm> {
-        self.says(key).or_else(|| self.variables(tree, key))
+        self.entry_form(key).or_else(|| self.variables(tree, key))
     }
 
-    fn says(&self, key: &str) -> Option<EntryForm> {
+    fn entry_form(&self, key: &str) -> Option<EntryForm> {
         let is_it = |text: &&str| text.split_once('=').is_some_and(|(name, _)| name == key);
         if let Some(number) = self.texts("literals").iter().position(is_it) {
             return Some(EntryForm::Literal(number));

@@ -90,7 +90,7 @@ pub(super) fn prove(
     let differs = |key: &&Key| digest(&before, key) != digest(&after, key);
     let changed: BTreeSet<Key> = touched.iter().filter(differs).cloned().collect();
     let pair = Pair { before: &before, after: &after, changed: &changed };
-    let key = pair.judge(key, wanted)?;
+    let key = pair.verify(key, wanted)?;
     next.changed.extend(changed);
     next.files = tree.changes;
     // A file that has its original content again is not part of the commit.
@@ -155,7 +155,7 @@ struct Pair<'a> {
 
 impl Pair<'_> {
     /// Proves that the wanted change happened, and no other one; returns the object's new key.
-    fn judge(&self, key: &Key, wanted: Expectation<'_>) -> Result<Key, Miss> {
+    fn verify(&self, key: &Key, wanted: Expectation<'_>) -> Result<Key, Miss> {
         let found = self.after.object(key);
         let now = match (wanted, &found) {
             (Expectation::Gone, None) => key.clone(),

@@ -87,7 +87,7 @@ fn run(files: &mut dyn Files, folder: &str, budget: &mut Budget, traced: bool) -
         resource.remember();
         resource.set_name(&name);
     }
-    for (number, message) in references::mend(&mut set, &build.tables) {
+    for (number, message) in references::update(&mut set, &build.tables) {
         let position = &set[number].position;
         let (file, line) = (position.source.path.clone(), position.line);
         build.problems.push(Problem { file, line, field: String::new(), message });
@@ -155,14 +155,14 @@ impl<'f> Build<'f> {
         }
     }
 
-    fn say(&mut self, file: &Kustomization, field: &str, message: impl Into<String>) {
+    fn report(&mut self, file: &Kustomization, field: &str, message: impl Into<String>) {
         self.problems.push(file.problem(field, message));
     }
 
     /// Reports the mistake in a field, if there is one.
     fn check(&mut self, file: &Kustomization, field: &str, result: Result<(), String>) {
         if let Err(message) = result {
-            self.say(file, field, message);
+            self.report(file, field, message);
         }
     }
 
@@ -258,12 +258,12 @@ impl<'f> Build<'f> {
                 Ok(more) => more,
                 Err(message) => {
                     self.incomplete = true;
-                    self.say(file, &field, message);
+                    self.report(file, &field, message);
                     continue;
                 }
             };
             if set.len() + more.len() > OBJECTS_MAX {
-                self.say(file, &field, format!("there are more than {OBJECTS_MAX} objects"));
+                self.report(file, &field, format!("there are more than {OBJECTS_MAX} objects"));
                 return;
             }
             for (twice, before) in append(set, &mut known, more) {
@@ -273,7 +273,7 @@ impl<'f> Build<'f> {
                     before.source.path,
                     before.line
                 );
-                self.say(file, &field, message);
+                self.report(file, &field, message);
             }
         }
     }
@@ -338,21 +338,21 @@ impl<'f> Build<'f> {
             Ok(path) => path,
             Err(message) => {
                 self.incomplete = true;
-                self.say(file, field, message);
+                self.report(file, field, message);
                 return set;
             }
         };
         match self.kustomization(&path) {
             Ok(Some(part)) if part.is_component() => self.folder(&path, &part, set),
             Ok(None) => {
-                self.say(file, field, no_kustomization(&path));
+                self.report(file, field, no_kustomization(&path));
                 set
             }
             Ok(Some(_)) => {
                 let message = format!(
                     "{path} is not a Component: name it in resources, or write kind: Component there"
                 );
-                self.say(file, field, message);
+                self.report(file, field, message);
                 set
             }
             Err(problem) => {
@@ -472,7 +472,7 @@ impl<'f> Build<'f> {
                             Size { bytes: Size::of(&value["metadata"]).bytes, ..Size::of(&value) };
                         let counted = self.budget.work(set.len()).and(self.budget.grow(size));
                         if let Err(excess) = counted {
-                            return self.say(file, &field, excess);
+                            return self.report(file, &field, excess);
                         }
                         let mut resource = Resource::new(value, file.position(&field));
                         resource.hashed = !options.disable_name_suffix_hash;
@@ -480,7 +480,7 @@ impl<'f> Build<'f> {
                         self.check(file, &field, absorbed.or_else(|why| self.excused(why)));
                     }
                     Err((inner, message)) => {
-                        self.say(file, &format!("{field}.{inner}"), message);
+                        self.report(file, &format!("{field}.{inner}"), message);
                     }
                 }
             }

@@ -271,7 +271,7 @@ fn merge_items(
                             whole list"
                     .to_owned());
             }
-            Some(at_old) if half_told(&old[at_old], item, &used) => {
+            Some(at_old) if has_partial_key(&old[at_old], item, &used) => {
                 return Err(format!(
                     "the item {} is told by {} in one of object and patch, and not in the other: \
                      write them in both or in neither",
@@ -313,7 +313,7 @@ fn same(one: &Value, other: &Value, keys: &[&str]) -> bool {
 
 /// Whether one of two items leaves out a key that the other has: kustomize then drops one of the
 /// two.
-fn half_told(one: &Value, other: &Value, keys: &[&str]) -> bool {
+fn has_partial_key(one: &Value, other: &Value, keys: &[&str]) -> bool {
     keys.iter().any(|key| one.get(*key).is_some() != other.get(*key).is_some())
 }
 

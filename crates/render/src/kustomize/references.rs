@@ -13,7 +13,7 @@ use super::{
 
 /// Updates every reference to the present name of its object. Returns the ambiguous references: the
 /// number of the referring object, and the reason.
-pub(super) fn mend(set: &mut [Resource], tables: &Tables) -> Vec<(usize, String)> {
+pub(super) fn update(set: &mut [Resource], tables: &Tables) -> Vec<(usize, String)> {
     let known: Vec<Referent> = set.iter().map(Referent::of).collect();
     let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (i, resource) in known.iter().enumerate() {
@@ -46,7 +46,7 @@ pub(super) fn mend(set: &mut [Resource], tables: &Tables) -> Vec<(usize, String)
                     resource,
                     &Spec { gvk: Gvk::default(), path: &spec.path, create: false },
                     None,
-                    &mut |value| one.mend(value),
+                    &mut |value| one.update(value),
                 );
                 wrong.extend(result.err().map(|message| (i, message)));
             }
@@ -158,16 +158,16 @@ struct Reference<'a> {
 }
 
 impl Reference<'_> {
-    fn mend(&self, value: &mut Value) -> Result<(), String> {
+    fn update(&self, value: &mut Value) -> Result<(), String> {
         match value {
-            Value::String(_) => self.mend_name(value),
-            Value::Object(_) => self.mend_map(value),
-            Value::Array(items) => items.iter_mut().try_for_each(|item| self.mend(item)),
+            Value::String(_) => self.update_name(value),
+            Value::Object(_) => self.update_map(value),
+            Value::Array(items) => items.iter_mut().try_for_each(|item| self.update(item)),
             _ => Ok(()),
         }
     }
 
-    fn mend_name(&self, value: &mut Value) -> Result<(), String> {
+    fn update_name(&self, value: &mut Value) -> Result<(), String> {
         let Some(old) = value.as_str().map(str::to_owned) else { return Ok(()) };
         let one = |a: &Referent, b: &Referent| a.name == b.name;
         if let Some(found) = self.find(&old, |_| true, one)? {
@@ -177,7 +177,7 @@ impl Reference<'_> {
     }
 
     /// Updates a map with a name and possibly a namespace.
-    fn mend_map(&self, value: &mut Value) -> Result<(), String> {
+    fn update_map(&self, value: &mut Value) -> Result<(), String> {
         let text = |field: &str| value.get(field).and_then(Value::as_str).map(str::to_owned);
         let (Some(old), namespace) = (text("name"), text("namespace")) else { return Ok(()) };
         let in_namespace = |id: &Id| namespace.as_deref().is_none_or(|n| id.namespace == n);

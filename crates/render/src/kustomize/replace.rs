@@ -56,7 +56,7 @@ fn taken(set: &[Resource], source: &From) -> Result<Value, String> {
         return Err(format!("there are several of {}: say kind, name and namespace", shown()));
     }
     let path = if source.field_path.is_empty() { NAME } else { &source.field_path };
-    let value = look(&found.value, &parts(path)).filter(|value| !is_nothing(value));
+    let value = lookup(&found.value, &parts(path)).filter(|value| !is_nothing(value));
     let Some(value) = value else {
         return Err(format!("{} has no field {path:?}", found.shown()));
     };
@@ -72,7 +72,7 @@ fn taken(set: &[Resource], source: &From) -> Result<Value, String> {
 
 /// The value at a path of an object; `None` when it is missing or empty.
 pub(super) fn value_at<'v>(value: &'v Value, path: &str) -> Option<&'v Value> {
-    look(value, &parts(path)).filter(|value| !is_nothing(value))
+    lookup(value, &parts(path)).filter(|value| !is_nothing(value))
 }
 
 fn is_nothing(value: &Value) -> bool {
@@ -133,7 +133,7 @@ fn index(part: &str) -> Option<usize> {
     part.chars().all(|c| c.is_ascii_digit()).then(|| part.parse().ok())?
 }
 
-fn look<'v>(value: &'v Value, parts: &[String]) -> Option<&'v Value> {
+fn lookup<'v>(value: &'v Value, parts: &[String]) -> Option<&'v Value> {
     let Some((part, rest)) = parts.split_first() else { return Some(value) };
     let next = match value {
         Value::Object(map) => map.get(part.as_str()),
@@ -148,7 +148,7 @@ fn look<'v>(value: &'v Value, parts: &[String]) -> Option<&'v Value> {
         },
         _ => None,
     };
-    look(next?, rest)
+    lookup(next?, rest)
 }
 
 /// Writes the value into every selected object.

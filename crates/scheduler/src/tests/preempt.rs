@@ -30,7 +30,7 @@ fn rooms(objects: Vec<Value>, budgets: Vec<Budget>, new_pods: Vec<Value>) -> Str
     let mut lines = Vec::new();
     for pod in new_pods.into_iter().map(admitted) {
         assert!(cluster.place(&pod).is_err(), "it fits as things are");
-        let Some(room) = preemption.make_room(&mut cluster, &pod) else {
+        let Some(room) = preemption.find_preemption(&mut cluster, &pod) else {
             lines.push("no room".to_owned());
             continue;
         };
@@ -169,6 +169,6 @@ fn a_neighbour_that_keeps_others_away_leaves() {
     let (state, vip) = (state(objects), admitted(vip));
     let mut cluster = Cluster::of(state.view());
     let before = cluster.refusals(&vip);
-    assert!(Preemption::of(state.view(), Vec::new()).make_room(&mut cluster, &vip).is_some());
+    assert!(Preemption::of(state.view(), Vec::new()).find_preemption(&mut cluster, &vip).is_some());
     assert_eq!(cluster.refusals(&vip), before);
 }

@@ -59,7 +59,7 @@ impl Scene {
         self.is_near(pod, node)
             && self.is_apart(pod, node)
             && self.is_even(pod, node)
-            && self.has_room(pod, node)
+            && self.has_capacity(pod, node)
     }
 
     fn is_near(&self, pod: &Value, node: &str) -> bool {
@@ -121,7 +121,7 @@ impl Scene {
     }
 
     /// A node has room for three pods, and for one pod with each host port.
-    fn has_room(&self, pod: &Value, node: &str) -> bool {
+    fn has_capacity(&self, pod: &Value, node: &str) -> bool {
         let there: Vec<&Value> =
             self.pods.iter().filter(|(at, _)| at == node).map(|(_, pod)| pod).collect();
         let port = |pod: &Value| pod["spec"]["containers"][0]["ports"][0]["hostPort"].clone();

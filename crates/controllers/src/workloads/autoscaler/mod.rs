@@ -131,8 +131,9 @@ pub fn scale(
                 && target(other) == target(object)
         });
         let memory = memories.0.entry(object.uid().to_owned()).or_default();
-        let look = Look { view, figures, now, object, scaler };
-        commands.extend(look.act(memory, rival.map(|(other, _)| other.key())).into_commands());
+        let evaluation = Evaluation { view, figures, now, object, scaler };
+        commands
+            .extend(evaluation.act(memory, rival.map(|(other, _)| other.key())).into_commands());
     }
     commands
 }
@@ -176,7 +177,7 @@ struct Proposal {
 type Silence = (&'static str, String);
 
 /// One calculation of one autoscaler.
-struct Look<'a> {
+struct Evaluation<'a> {
     view: &'a View,
     figures: &'a Figures,
     now: Timestamp,
@@ -188,12 +189,18 @@ struct Look<'a> {
 struct Conditions(Vec<(&'static str, bool, String, String)>);
 
 impl Conditions {
-    fn say(&mut self, kind: &'static str, is: bool, reason: &str, message: impl Into<String>) {
+    fn set_condition(
+        &mut self,
+        kind: &'static str,
+        is: bool,
+        reason: &str,
+        message: impl Into<String>,
+    ) {
         self.0.push((kind, is, reason.to_owned(), message.into()));
     }
 }
 
-impl Look<'_> {
+impl Evaluation<'_> {
     fn act(&self, memory: &mut Memory, rival: Option<&Key>) -> Batch {
         let (mut batch, mut conditions) = (Batch::default(), Conditions::default());
         let before = self.scaler.status.clone().unwrap_or_default();
@@ -208,7 +215,7 @@ impl Look<'_> {
                     "the HPA controller was unable to get the target's current scale: {why}"
                 );
                 self.warn(&mut batch, &before, "AbleToScale", "FailedGetScale", &text);
-                conditions.say("AbleToScale", false, "FailedGetScale", text);
+                conditions.set_condition("AbleToScale", false, "FailedGetScale", text);
                 status.current_replicas = before.current_replicas;
                 status.desired_replicas = before.desired_replicas;
             }
@@ -218,8 +225,13 @@ impl Look<'_> {
                     Some(rival) => {
                         let text = format!("{rival} scales the same workload");
                         self.warn(&mut batch, &before, "ScalingActive", "AmbiguousSelector", &text);
-                        conditions.say("AbleToScale", true, "SucceededGetScale", GOT_SCALE);
-                        conditions.say("ScalingActive", false, "AmbiguousSelector", text);
+                        conditions.set_condition(
+                            "AbleToScale",
+                            true,
+                            "SucceededGetScale",
+                            GOT_SCALE,
+                        );
+                        conditions.set_condition("ScalingActive", false, "AmbiguousSelector", text);
                         (current, String::new())
                     }
                     None => {
@@ -265,12 +277,12 @@ impl Look<'_> {
         let (spec, current) = (&self.scaler.spec, workload.replicas);
         let (least, most) = (spec.min_replicas.unwrap_or(1), spec.max_replicas);
         let got = |conditions: &mut Conditions| {
-            conditions.say("AbleToScale", true, "SucceededGetScale", GOT_SCALE);
+            conditions.set_condition("AbleToScale", true, "SucceededGetScale", GOT_SCALE);
         };
         if current == 0 && least != 0 {
             got(conditions);
             let text = "scaling is disabled since the replica count of the target is zero";
-            conditions.say("ScalingActive", false, "ScalingDisabled", text);
+            conditions.set_condition("ScalingActive", false, "ScalingDisabled", text);
             return (0, String::new());
         }
         if current > most {
@@ -301,7 +313,7 @@ impl Look<'_> {
             let before = self.scaler.status.clone().unwrap_or_default();
             self.warn(batch, &before, "ScalingActive", reason, &text);
             got(conditions);
-            conditions.say("ScalingActive", false, reason, text);
+            conditions.set_condition("ScalingActive", false, reason, text);
             return (current, String::new());
         };
         let behavior = spec.behavior.as_ref();
@@ -313,15 +325,15 @@ impl Look<'_> {
         };
         let Step { replicas, able, limited } =
             memory.pace(current, best.replicas, &bounds, self.now);
-        conditions.say("AbleToScale", true, able.0, able.1);
+        conditions.set_condition("AbleToScale", true, able.0, able.1);
         let text = format!(
             "the HPA was able to successfully calculate a replica count from {}",
             best.words
         );
-        conditions.say("ScalingActive", true, "ValidMetricFound", text);
+        conditions.set_condition("ScalingActive", true, "ValidMetricFound", text);
         let within = ("DesiredWithinRange", "the desired count is within the acceptable range");
         let (reason, text) = limited.unwrap_or(within);
-        conditions.say("ScalingLimited", limited.is_some(), reason, text);
+        conditions.set_condition("ScalingLimited", limited.is_some(), reason, text);
         let why = match replicas > current {
             true => format!("{} above target", best.words),
             false => "All metrics below target".to_owned(),

@@ -69,7 +69,7 @@ fn reconcile(view: &View, key: &Key, inputs: &Inputs<'_>) -> ReconcileResult {
     let (jobs, status) = (jobs.collect(), cron.status.clone().unwrap_or_default());
     let (now, batch) = (inputs.now, Batch::default());
     let mut sync = Sync { view, object, cron, now, jobs, status, batch };
-    sync.look();
+    sync.observe_jobs();
     let going = object.is_terminating() || owners::is_closing(view, &key.namespace);
     let wake_at = if going { None } else { sync.start() };
     sync.forget();
@@ -90,7 +90,7 @@ struct Sync<'a> {
 
 impl Sync<'_> {
     /// Notes which Jobs run, have ended or were deleted.
-    fn look(&mut self) {
+    fn observe_jobs(&mut self) {
         for (object, job) in self.jobs.clone() {
             match (self.is_active(object.uid()), Ending::of(object)) {
                 (true, Some(how)) => {
@@ -159,7 +159,7 @@ impl Sync<'_> {
         let again = match starts.due(self.now) {
             Ok(Some(due)) => self.start_due(due, &zone),
             Ok(None) => {
-                self.tell_missed(&starts);
+                self.record_missed_start(&starts);
                 None
             }
             Err(why) => {
@@ -180,7 +180,7 @@ impl Sync<'_> {
     }
 
     /// Records an event about a start that was missed because its deadline has passed.
-    fn tell_missed(&mut self, starts: &Starts<'_>) {
+    fn record_missed_start(&mut self, starts: &Starts<'_>) {
         let Some(at) = starts.missed(self.now) else { return };
         let time = Zone::default().rfc1123(at);
         let text = format!("Missed scheduled time to start a job: {time}");
@@ -329,7 +329,7 @@ impl Sync<'_> {
         };
         let last = self.view.last_said(&event);
         if last.is_none_or(|at| since.is_some_and(|since| at < since)) {
-            self.batch.tell(event);
+            self.batch.record_event(event);
         }
     }
 

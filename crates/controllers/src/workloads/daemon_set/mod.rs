@@ -30,7 +30,7 @@ use self::{
     step::{Limits, Work},
 };
 use super::{
-    conditions::{recast, tell_refusal, tell_wait},
+    conditions::{recast, set_refusal_condition, set_waiting_condition},
     owners, pod_creation,
     replica_set::{REFUSED_SECONDS, ruled_by},
     revisions,
@@ -149,16 +149,16 @@ fn take_step(
         None => step::next(&places, limits, now),
     };
     work.deletes.extend(lost);
-    let wake_at = places.iter().filter_map(|place| place.next_look(now)).min();
+    let wake_at = places.iter().filter_map(|place| place.next_wake_at(now)).min();
     let refused = carry_out(view, object, set, revisions.hash(), &work, batch);
     count(status, object, &places);
     let mut conditions = recast(status.conditions.take());
-    if tell_refusal(&mut conditions, refused.as_ref(), now)
+    if set_refusal_condition(&mut conditions, refused.as_ref(), now)
         && let Some(refused) = &refused
     {
         batch.warning(object, NAME, "FailedCreate", format!("Error creating: {refused}"));
     }
-    if tell_wait(&mut conditions, held.as_deref(), now)
+    if set_waiting_condition(&mut conditions, held.as_deref(), now)
         && let Some(why) = held
     {
         batch.event(object, NAME, WAITING, why);

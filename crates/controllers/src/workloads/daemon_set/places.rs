@@ -12,7 +12,7 @@ use scheduler::{Eligibility, eligibility};
 use state::View;
 
 use super::{FAILURES, GENERATION_LABEL, TEMPLATE_GENERATION};
-use crate::workloads::{job::ended_at, revisions};
+use crate::workloads::job::ended_at;
 
 /// Seconds until a failed pod is replaced, at first and at most (Kubernetes' figures): each failure
 /// in a row doubles the time.
@@ -60,7 +60,7 @@ pub(super) struct DaemonPod<'a> {
 
 impl Place<'_> {
     /// The next time at which a pod becomes available or is replaced.
-    pub(super) fn next_look(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(super) fn next_wake_at(&self, now: Timestamp) -> Option<Timestamp> {
         let times = self.pods.iter().flat_map(|pod| [pod.available_from, pod.replace_at]);
         times.flatten().filter(|at| *at > now).min()
     }

@@ -85,7 +85,7 @@ pub(super) fn availability(places: &[Place<'_>], limits: Limits) -> Availability
 /// The next step.
 pub(super) fn next<'a>(places: &[Place<'a>], limits: Limits, now: Timestamp) -> Work<'a> {
     let mut work = Work::default();
-    places.iter().for_each(|place| mend(place, limits, now, &mut work));
+    places.iter().for_each(|place| converge(place, limits, now, &mut work));
     if work.creates.is_empty() && work.deletes.is_empty() {
         match limits {
             Limits::OnDelete => {}
@@ -97,7 +97,7 @@ pub(super) fn next<'a>(places: &[Place<'a>], limits: Limits, now: Timestamp) -> 
 }
 
 /// Reduces or adds the pods of one node to one pod, whatever its version.
-fn mend<'a>(place: &Place<'a>, limits: Limits, now: Timestamp, work: &mut Work<'a>) {
+fn converge<'a>(place: &Place<'a>, limits: Limits, now: Timestamp, work: &mut Work<'a>) {
     if place.pods.is_empty() {
         if place.should_run {
             work.create(place);

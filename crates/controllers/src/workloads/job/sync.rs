@@ -486,11 +486,11 @@ impl Sync<'_> {
         let says = |status: &str| was.as_ref().is_some_and(|c| c.status == status);
         match is {
             true if !says("True") => {
-                self.say("Suspended", "True", "JobSuspended", "Job suspended");
+                self.set_condition("Suspended", "True", "JobSuspended", "Job suspended");
                 self.batch.event(self.object, NAME, "Suspended", "Job suspended".to_owned());
             }
             false if says("True") => {
-                self.say("Suspended", "False", "JobResumed", "Job resumed");
+                self.set_condition("Suspended", "False", "JobResumed", "Job resumed");
                 self.batch.event(self.object, NAME, "Resumed", "Job resumed".to_owned());
             }
             _ => {}
@@ -499,15 +499,15 @@ impl Sync<'_> {
 
     /// Writes the reason why pods are refused, or removes it.
     fn note_refusal(&mut self, made: &CreationResult) {
-        let Some(refused) = &made.refused else { return self.unsay(REFUSED) };
+        let Some(refused) = &made.refused else { return self.remove_condition(REFUSED) };
         self.wake(self.inputs.now.plus_seconds(REFUSED_SECONDS));
         let before = condition(&self.status, REFUSED).and_then(|c| c.message.as_deref());
         // A message that differs only in the pod's name is not a change, since each refused pod has
         // another name.
         if !before.is_some_and(|before| before.ends_with(&refused.why)) {
             let message = refused.to_string();
-            self.unsay(REFUSED);
-            self.say(REFUSED, "True", "FailedCreate", &message);
+            self.remove_condition(REFUSED);
+            self.set_condition(REFUSED, "True", "FailedCreate", &message);
             let text = format!("Error creating: {message}");
             self.batch.warning(self.object, NAME, "FailedCreate", text);
         }
@@ -519,9 +519,9 @@ impl Sync<'_> {
         if before == held {
             return;
         }
-        self.unsay(WAITING);
+        self.remove_condition(WAITING);
         if let Some(why) = held {
-            self.say(WAITING, "True", "Ordered", &why);
+            self.set_condition(WAITING, "True", "Ordered", &why);
             self.batch.event(self.object, NAME, WAITING, why);
         }
     }
@@ -557,11 +557,11 @@ impl Sync<'_> {
                 false => ("FailureTarget", "Failed"),
             };
             if condition(&self.status, target).is_none() {
-                self.say(target, "True", &end.reason, &end.message);
+                self.set_condition(target, "True", &end.reason, &end.message);
             }
             if leaving == 0 {
-                self.say(last, "True", &end.reason, &end.message);
-                self.tell_end(&end);
+                self.set_condition(last, "True", &end.reason, &end.message);
+                self.record_completion(&end);
             }
         }
         let ready = |m: &&Member<'_>| m.fate == Fate::Active && pods::is_ready(&m.pod);
@@ -576,7 +576,7 @@ impl Sync<'_> {
         self.batch.into_result(self.wake_at)
     }
 
-    fn tell_end(&mut self, end: &End) {
+    fn record_completion(&mut self, end: &End) {
         if end.succeeded {
             self.status.completion_time = Some(self.inputs.now.to_time());
             self.batch.event(self.object, NAME, "Completed", "Job completed".to_owned());
@@ -585,15 +585,15 @@ impl Sync<'_> {
         }
     }
 
-    fn unsay(&mut self, kind: &str) {
+    fn remove_condition(&mut self, kind: &str) {
         if let Some(conditions) = &mut self.status.conditions {
             conditions.retain(|c| c.type_ != kind);
         }
         self.status.conditions = self.status.conditions.take().filter(|list| !list.is_empty());
     }
 
-    fn say(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
-        self.unsay(kind);
+    fn set_condition(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
+        self.remove_condition(kind);
         self.status.conditions.get_or_insert_default().push(JobCondition {
             type_: kind.to_owned(),
             status: status.to_owned(),

@@ -34,10 +34,10 @@ use state::{Change, NewEvent, View};
 
 use self::{
     retention::Exemption,
-    step::{Deed, Member, Rules, Update},
+    step::{Member, PodAction, Rules, Update},
 };
 use super::{
-    conditions::{recast, tell_refusal, tell_wait},
+    conditions::{recast, set_refusal_condition, set_waiting_condition},
     owners, pod_creation,
     pod_creation::BURST_MAX,
     replica_set::{REFUSED_SECONDS, ruled_by},
@@ -174,13 +174,13 @@ impl<'a> Step<'a, '_> {
         }
         let now = inputs.now;
         let mut conditions = recast(status.conditions.take());
-        if tell_refusal(&mut conditions, refused.as_ref(), now)
+        if set_refusal_condition(&mut conditions, refused.as_ref(), now)
             && let Some(refused) = &refused
         {
             let text = format!("Error creating: {refused}");
             self.batch.warning(self.object, NAME, "FailedCreate", text);
         }
-        if tell_wait(&mut conditions, held.as_deref(), now)
+        if set_waiting_condition(&mut conditions, held.as_deref(), now)
             && let Some(why) = held
         {
             self.batch.event(self.object, NAME, WAITING, why);
@@ -230,7 +230,7 @@ impl<'a> Step<'a, '_> {
         rules: &Rules<'_>,
         members: &BTreeMap<i32, Member<'_>>,
         inputs: &Inputs<'_>,
-    ) -> Vec<Deed> {
+    ) -> Vec<PodAction> {
         if inputs.survivors.is_empty() {
             return Vec::new();
         }
@@ -239,14 +239,14 @@ impl<'a> Step<'a, '_> {
             let pod = Key::of::<Pod>(&self.object.key().namespace, &name);
             !members.contains_key(ordinal) && inputs.survivors.has(self.view, &pod)
         };
-        rules.ordinals().filter(survived).map(Deed::Create).collect()
+        rules.ordinals().filter(survived).map(PodAction::Create).collect()
     }
 
     /// Creates and deletes pods, and creates the claims of new pods; returns the reason if one was
     /// refused.
     fn carry_out(
         &mut self,
-        deeds: Vec<Deed>,
+        deeds: Vec<PodAction>,
         rules: &Rules<'_>,
         current: &str,
         members: &BTreeMap<i32, Member<'_>>,
@@ -259,8 +259,8 @@ impl<'a> Step<'a, '_> {
                 break;
             }
             let ordinal = match deed {
-                Deed::Create(ordinal) => ordinal,
-                Deed::Delete(ordinal) => {
+                PodAction::Create(ordinal) => ordinal,
+                PodAction::Delete(ordinal) => {
                     let Some(member) = members.get(&ordinal) else { continue };
                     let name = &member.object.key().name;
                     let text = format!("delete Pod {name} in StatefulSet {set} successful");
@@ -412,7 +412,7 @@ impl<'a> Step<'a, '_> {
             source: NAME.to_owned(),
         };
         if self.view.last_said(&event).is_none() {
-            self.batch.tell(event);
+            self.batch.record_event(event);
         }
     }
 

@@ -42,7 +42,7 @@ pub(super) struct Rules<'a> {
 
 /// Creates or deletes the pod with this number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deed {
+pub(super) enum PodAction {
     Create(i32),
     Delete(i32),
 }
@@ -108,7 +108,7 @@ pub(super) fn availability(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_
 ///
 /// An unavailable pod of an earlier revision is replaced at once, where Kubernetes waits for it for
 /// ever: its deletion makes nothing worse, and the new revision may repair it.
-pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Vec<Deed> {
+pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Vec<PodAction> {
     let mut deeds = Vec::new();
     for ordinal in rules.ordinals() {
         let member = members.get(&ordinal);
@@ -116,10 +116,10 @@ pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Ve
             continue;
         }
         match member {
-            None => deeds.push(Deed::Create(ordinal)),
+            None => deeds.push(PodAction::Create(ordinal)),
             Some(member) if member.object.is_terminating() => {}
             Some(member) if member.is_over || rules.replaces(ordinal, member) => {
-                deeds.push(Deed::Delete(ordinal));
+                deeds.push(PodAction::Delete(ordinal));
             }
             Some(_) => {}
         }
@@ -135,7 +135,7 @@ pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Ve
             return deeds;
         }
         if !member.object.is_terminating() {
-            deeds.push(Deed::Delete(*ordinal));
+            deeds.push(PodAction::Delete(*ordinal));
         }
         if rules.in_order {
             return deeds;
@@ -145,11 +145,11 @@ pub(super) fn next(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Ve
 }
 
 /// The next pods that an update replaces, from the highest number down.
-fn update(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Vec<Deed> {
+fn update(members: &BTreeMap<i32, Member<'_>>, rules: &Rules<'_>) -> Vec<PodAction> {
     let Update::Partition { most, .. } = rules.update else { return Vec::new() };
     let works = |ordinal: &i32| members.get(ordinal).is_some_and(|member| member.is_available);
     let away = rules.ordinals().filter(|ordinal| !works(ordinal)).count();
     let old = rules.ordinals().rev().filter(works);
     let old = old.filter(|n| members.get(n).is_some_and(|member| rules.replaces(*n, member)));
-    old.take(most.saturating_sub(away)).map(Deed::Delete).collect()
+    old.take(most.saturating_sub(away)).map(PodAction::Delete).collect()
 }

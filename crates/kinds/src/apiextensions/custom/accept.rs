@@ -188,9 +188,9 @@ pub(crate) fn approval_problem(definition: &CustomResourceDefinition, check: &mu
 }
 
 /// A condition: status, reason, message.
-type Says = (&'static str, &'static str, String);
+type ConditionFields = (&'static str, &'static str, String);
 
-fn approval(definition: &CustomResourceDefinition) -> Option<Says> {
+fn approval(definition: &CustomResourceDefinition) -> Option<ConditionFields> {
     let text = approved_in(definition).filter(|_| is_protected(&definition.spec.group))?;
     Some(match text.starts_with("unapproved") {
         true => ("False", "UnapprovedAnnotation", format!("not approved: {text:?}")),
@@ -199,7 +199,7 @@ fn approval(definition: &CustomResourceDefinition) -> Option<Says> {
 }
 
 /// Writes a condition; the time of the condition changes only with its status.
-fn set_condition(status: &mut Value, type_: &str, says: Says, at: Timestamp) {
+fn set_condition(status: &mut Value, type_: &str, says: ConditionFields, at: Timestamp) {
     let (state, reason, message) = says;
     let conditions = &mut status["conditions"];
     if !conditions.is_array() {

@@ -132,7 +132,7 @@ impl Custom {
         if let Some(version) = self.version(&named).filter(|version| !version.rules().is_empty()) {
             let mut value = object.value();
             without_status(info, &mut value);
-            version.rules().judge(&value, Ask::Alone, &mut check);
+            version.rules().validate(&value, Ask::Alone, &mut check);
         }
         match check.errors.is_empty() {
             true => Ok((object, warnings)),
@@ -142,7 +142,7 @@ impl Custom {
 
     /// The objections of the rules to an object that replaces `live`, or to a new one, besides the
     /// errors of [`Custom::admit`].
-    pub(crate) fn judge(
+    pub(crate) fn validate_rules(
         &self,
         info: &KindInfo,
         live: Option<&Object>,
@@ -165,7 +165,7 @@ impl Custom {
             }
         };
         let mut check = Check::default();
-        version.rules().judge(&value, ask, &mut check);
+        version.rules().validate(&value, ask, &mut check);
         if check.errors.is_empty() { Ok(()) } else { Err(check.errors) }
     }
 
@@ -290,7 +290,7 @@ fn validate(
             value["status"] = status.clone();
         }
     }
-    version.rules().judge(&value, old.as_ref().map_or(Ask::Alone, Ask::After), check);
+    version.rules().validate(&value, old.as_ref().map_or(Ask::Alone, Ask::After), check);
 }
 
 /// Removes the status from a new object, if the kind has a separate path for the status.

@@ -2,7 +2,7 @@
 //! (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions).
 //!
 //! [`Rules::read`] validates the rules of a definition, [`Rules::of`] reads those of an admitted
-//! definition, and [`Rules::judge`] applies them to an object.
+//! definition, and [`Rules::validate`] applies them to an object.
 
 use std::collections::BTreeMap;
 
@@ -126,13 +126,13 @@ impl Rules {
 
     /// Reports the parts of a value that break a rule. Rules with `oldSelf` run where the older
     /// object has a value; the other rules do not run again on unchanged parts.
-    pub(crate) fn judge(&self, value: &Value, ask: Ask<'_>, check: &mut Check) {
+    pub(crate) fn validate(&self, value: &Value, ask: Ask<'_>, check: &mut Check) {
         let Some(root) = &self.root else { return };
         let old = match ask {
             Ask::First | Ask::Alone => None,
             Ask::After(live) => Some(live),
         };
-        Judge { ask, check, left: OBJECT_COST_MAX }.level(root, value, old, "");
+        Validator { ask, check, left: OBJECT_COST_MAX }.level(root, value, old, "");
     }
 }
 
@@ -201,11 +201,11 @@ impl Reader<'_> {
             let inside = lost.or(level.keys.is_none().then_some(&*at));
             level.items = self.level(inner, false, &at, inside).map(Box::new);
         }
-        let says_nothing = level.rules.is_empty()
+        let is_empty_value = level.rules.is_empty()
             && level.fields.is_empty()
             && level.others.is_none()
             && level.items.is_none();
-        (!says_nothing).then_some(level)
+        (!is_empty_value).then_some(level)
     }
 
     fn rule(
@@ -367,14 +367,14 @@ fn field_path(path: &str, schema: &Value) -> Result<String, String> {
     Ok(shown)
 }
 
-struct Judge<'a, 'c> {
+struct Validator<'a, 'c> {
     ask: Ask<'a>,
     check: &'c mut Check,
     /// The remaining budget of all rules of this object.
     left: u64,
 }
 
-impl Judge<'_, '_> {
+impl Validator<'_, '_> {
     fn level(&mut self, level: &Level, value: &Value, old: Option<&Value>, at: &str) {
         // A rule about a value that may be null belongs to the level above.
         if value.is_null() {

@@ -54,7 +54,7 @@ fn rules_refuse_as_kubernetes_does() {
     default_fields(&mut value, &schema);
     let mut check = Check::default();
     let rules = Rules::read(&schema, "", &mut check);
-    rules.judge(&value, Ask::Alone, &mut check);
+    rules.validate(&value, Ask::Alone, &mut check);
     let ours: Vec<Value> = check
         .errors
         .iter()
@@ -193,7 +193,7 @@ fn fields_of_an_atomic_object_have_an_old_value() {
     assert_eq!(wrong_rules(&schema), "");
     let [old, new] = [1, 2].map(|major| json!({ "ref": { "major": major } }));
     let mut check = Check::default();
-    Rules::of(&schema).judge(&new, Ask::After(&old), &mut check);
+    Rules::of(&schema).validate(&new, Ask::After(&old), &mut check);
     assert_eq!(check.errors.iter().map(|e| e.field.as_str()).collect::<Vec<_>>(), ["ref.major"]);
 }
 

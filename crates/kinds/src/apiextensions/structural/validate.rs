@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 64;
 
 /// Validates a value.
 pub(crate) fn validate(value: &Value, schema: &Value, at: &str, check: &mut Check) {
-    Judge { check, depth: 0 }.value(value, None, schema, at);
+    Validator { check, depth: 0 }.value(value, None, schema, at);
 }
 
 /// Validates the parts of an object that differ from its `old` version (validation ratcheting), so
@@ -25,15 +25,15 @@ pub(crate) fn validate_change(
     schema: &Value,
     check: &mut Check,
 ) {
-    Judge { check, depth: 0 }.value(value, old, schema, "");
+    Validator { check, depth: 0 }.value(value, old, schema, "");
 }
 
-struct Judge<'a> {
+struct Validator<'a> {
     check: &'a mut Check,
     depth: usize,
 }
 
-impl Judge<'_> {
+impl Validator<'_> {
     fn value(&mut self, value: &Value, old: Option<&Value>, schema: &Value, at: &str) {
         if old == Some(value) || value.is_null() && flag(schema, "nullable") {
             return;

@@ -166,8 +166,8 @@ impl<'a> Gateways<'a> {
         let mut ports: BTreeMap<u16, &str> = SHARED_PORTS.into();
         for (object, gateway) in own {
             let listeners = gateway.spec.listeners.iter();
-            let listeners =
-                listeners.map(|listener| all.judge(object, gateway, listener, &mut ports));
+            let listeners = listeners
+                .map(|listener| all.evaluate_listener(object, gateway, listener, &mut ports));
             let listeners = listeners.collect();
             all.gateways.push(GatewayState { object, gateway, listeners });
         }
@@ -184,7 +184,7 @@ impl<'a> Gateways<'a> {
         self.gateways.iter().find(|state| state.object.key() == key)
     }
 
-    fn judge(
+    fn evaluate_listener(
         &self,
         object: &Object,
         gateway: &Gateway,
