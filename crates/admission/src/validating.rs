@@ -28,7 +28,7 @@ pub fn concerns(view: &View, info: &KindInfo) -> bool {
 }
 
 /// Evaluates every policy with a binding, and returns warnings for the author.
-pub fn judge(write: &Write<'_>) -> Result<Vec<String>, Denial> {
+pub fn validate(write: &Write<'_>) -> Result<Vec<String>, Denial> {
     if !concerns(write.view, write.info) {
         return Ok(Vec::new());
     }

@@ -10,7 +10,6 @@
 //! here: changing State, clocks, waiting.
 
 pub mod cluster;
-pub mod delivery;
 mod network;
 pub mod oversized;
 pub mod preview;
@@ -26,7 +25,6 @@ pub mod workloads;
 pub use controller_core::{
     Controller, Inputs, Note, Pool, ReconcileResult, Timing, pods, size::chunks_by_bytes,
 };
-pub use delivery::notices::{Hearer, notices};
 pub use network::{acme, load_balancer::clashes};
 pub use preview::forecast::{Forecast, forecast};
 pub use work_queue::{Proposal, WorkQueue};

@@ -65,7 +65,7 @@ impl Findings {
             writer,
             dry_run: false,
         };
-        match validating::judge(&write) {
+        match validating::validate(&write) {
             Ok(warnings) => self.warnings.extend(warnings.iter().map(|w| problem_at(origin, w))),
             Err(denied) => {
                 let (resource, name) = (info.resource(), &key.name);
@@ -127,7 +127,7 @@ pub(crate) fn broken_rules(
             Some(live) => kinds.adopt(live, &desired.object)?,
             None => desired.object.clone(),
         };
-        kinds.judge(live, &next)
+        kinds.validate_rules(live, &next)
     };
     let field_problem = |desired: &DesiredObject, error: FieldError| {
         let field = error.field;

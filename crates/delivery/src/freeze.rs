@@ -150,7 +150,7 @@ fn concerns(spec: &FreezeSpec, key: &Key, file: &str) -> bool {
 }
 
 /// The reason why a commit is held, in one sentence.
-pub fn words(hold: &CommitHold) -> String {
+pub fn hold_message(hold: &CommitHold) -> String {
     format!(
         "the freeze {} holds it until {}: {}; the trailer {OVERRIDE_TRAILER} lets one commit through",
         hold.freeze,
@@ -218,7 +218,7 @@ pub(crate) fn held(
     let status = CommitStatus {
         state: CommitState::Held,
         reason: "Frozen".to_owned(),
-        message: words(hold),
+        message: hold_message(hold),
         hold: Some(hold.clone()),
         timings: CommitTimings {
             seen_at: Some(first_seen(view, candidate)),

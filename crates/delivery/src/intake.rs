@@ -44,9 +44,9 @@ use crate::{
 pub fn is_news(view: &View, source: &str, tip: &CommitId, now: Timestamp) -> bool {
     let head = view.head_of(source).and_then(|head| view.commit_of(source, &head.commit));
     let unpushed = head.and_then(|head| head.status.unpushed.as_ref());
-    let is_judged =
-        || view.get::<GitSource>("", source).is_none_or(|s| source_policy::is_judged(source, s));
-    if unpushed.is_some_and(|unpushed| unpushed.base == tip.as_str()) && is_judged() {
+    let is_validated =
+        || view.get::<GitSource>("", source).is_none_or(|s| source_policy::is_validated(source, s));
+    if unpushed.is_some_and(|unpushed| unpushed.base == tip.as_str()) && is_validated() {
         return false;
     }
     if source != MAIN_SOURCE {
@@ -346,7 +346,7 @@ fn removed(
 /// GitSource has it already.
 ///
 /// `look` is the outcome of the last fetch; a failure has a reason in one word, and a sentence.
-pub fn tell_source(
+pub fn update_source_status(
     view: &View,
     (name, spec): (&str, &GitSourceSpec),
     tip: Option<&CommitId>,

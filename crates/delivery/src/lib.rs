@@ -18,7 +18,7 @@ pub mod drift;
 mod evidence;
 pub mod failure;
 pub mod freeze;
-pub mod health;
+mod health;
 pub mod hook;
 mod hook_selection;
 pub mod hopeless;

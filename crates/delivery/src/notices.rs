@@ -13,14 +13,14 @@ const MESSAGE_CHARS_MAX: usize = 500;
 
 /// A receiver of notices.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hearer {
+pub struct NoticeReceiver {
     /// The name of the receiver in the servers' configuration.
     pub name: String,
     /// The format that the receiver understands.
     pub kind: NoticeKind,
 }
 
-impl Hearer {
+impl NoticeReceiver {
     /// Whether the receiver gets notices of a commit: a Git host that shows statuses only has the
     /// repository of the main source.
     fn hears(&self, commit: &CommitName) -> bool {
@@ -32,7 +32,7 @@ impl Hearer {
 /// notices for receivers that no longer exist or want them.
 pub fn notices(
     view: &View,
-    receivers: &[Hearer],
+    receivers: &[NoticeReceiver],
     notes: &[(u64, CommitName)],
     now: Timestamp,
 ) -> Vec<Command> {
@@ -84,7 +84,7 @@ mod tests {
     fn hosts_hear_of_the_main_source_and_chats_of_all() {
         let id = CommitId::parse(&"a".repeat(40)).unwrap();
         let hears = |kind, source| {
-            let to = Hearer { name: "x".to_owned(), kind };
+            let to = NoticeReceiver { name: "x".to_owned(), kind };
             to.hears(&CommitName::new(source, &id))
         };
         for host in [NoticeKind::Github, NoticeKind::Gitlab, NoticeKind::Gitea] {

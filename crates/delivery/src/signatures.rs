@@ -32,7 +32,7 @@ pub fn follows(descent: Descent, head: Option<&CommitId>) -> Option<Problem> {
 
 /// The problems with the signatures of new commits, newest first. In the mode `Tag`, the signed tag
 /// is the first item. `None` means that there are too many commits to check.
-pub fn judge(spec: &VerifySpec, commits: Option<&[SignedCommit]>) -> Vec<Problem> {
+pub fn validate(spec: &VerifySpec, commits: Option<&[SignedCommit]>) -> Vec<Problem> {
     let problem = |message: String| Problem { message, ..Problem::default() };
     let Some(commits) = commits else {
         let text = "has more new commits than are checked at once: name the newest one that needs \
@@ -103,7 +103,7 @@ mod tests {
 
     fn check(mode: VerifyMode, approval: bool, text: &str, expect: &[&str]) {
         let spec = VerifySpec { mode, approval, ..VerifySpec::default() };
-        let problems = judge(&spec, Some(&commits(text)));
+        let problems = validate(&spec, Some(&commits(text)));
         let found: Vec<&str> = problems.iter().map(|p| p.message.as_str()).collect();
         assert_eq!(found.len(), expect.len(), "{text}: {found:?}");
         for (found, expect) in found.iter().zip(expect) {
@@ -120,7 +120,7 @@ mod tests {
         check(VerifyMode::Tag, false, "a -+ -+", &[]);
         check(VerifyMode::Tag, false, "- a+", &["change 0): it is not signed: sign it with an"]);
         let spec = VerifySpec::default();
-        assert!(judge(&spec, None)[0].message.contains("verify.since"));
+        assert!(validate(&spec, None)[0].message.contains("verify.since"));
     }
 
     #[test]

@@ -71,7 +71,7 @@ fn why_not_ready(view: &View, spec: &GitSourceSpec, name: &str, tip: &CommitId) 
         return Some(format!("the source {name}, which runs nothing yet"));
     };
     let seen = first.status.observed_commit.as_deref();
-    if seen != Some(head.commit.as_str()) || !source_policy::is_judged(name, first) {
+    if seen != Some(head.commit.as_str()) || !source_policy::is_validated(name, first) {
         return Some(format!("the source {name}, whose newest commit is not what runs"));
     }
     let status = view.commit_of(name, &head.commit).map(|commit| commit.status.clone());

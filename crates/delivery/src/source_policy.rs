@@ -69,7 +69,7 @@ pub(crate) fn is_news(view: &View, name: &str, tip: &CommitId, now: Timestamp) -
 }
 
 /// Whether the newest commit of a source was judged under the source's present spec.
-pub fn is_judged(name: &str, source: &GitSource) -> bool {
+pub fn is_validated(name: &str, source: &GitSource) -> bool {
     name == MAIN_SOURCE || is_validated_now(source)
 }
 

@@ -96,7 +96,7 @@ impl Tip {
     }
 
     /// Whether the commit's message asks for a new judgement of refused, held or failed commits.
-    pub fn asks_again(&self) -> bool {
+    pub fn requests_revalidation(&self) -> bool {
         let asks = |key: &str| {
             let known = [render::TRAILER, RETRY_TRAILER, freeze::OVERRIDE_TRAILER];
             known.iter().any(|trailer| trailer.eq_ignore_ascii_case(key))
@@ -184,7 +184,7 @@ pub fn plan(view: &View, source: &str, tip: &Tip, now: Timestamp) -> Result<Unit
         let name = unit.key().name.as_str();
         match freeze::keeps(view, name, &pruned(view, name), &tip.trailers, now) {
             Some(hold) => {
-                let message = format!("its folder is gone, and {}", freeze::words(&hold));
+                let message = format!("its folder is gone, and {}", freeze::hold_message(&hold));
                 planned.problems.push(problem(name.to_owned(), message));
             }
             None => gone.push(unit),
@@ -380,7 +380,7 @@ pub fn is_known(view: &View, candidate: &Candidate, maybe: bool) -> bool {
     let status = &unit.status;
     let judged =
         status.judged.as_ref().and_then(|judged| CommitId::parse(judged.commit.as_deref()?));
-    if !maybe || !source_policy::is_judged(name, unit) {
+    if !maybe || !source_policy::is_validated(name, unit) {
         return false;
     }
     if candidate.repeats.is_some() && candidate.repeats == judged {

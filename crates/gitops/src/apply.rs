@@ -2,7 +2,7 @@
 
 use std::sync::PoisonError;
 
-use controllers::delivery::intake::Candidate;
+use delivery::intake::Candidate;
 use futures_util::FutureExt;
 use leader::{CommitSync, CommitSyncWork, Verdict};
 use model::Problem;

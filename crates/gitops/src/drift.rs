@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use controllers::delivery::drift;
+use delivery::drift;
 use model::Key;
 
 use super::source::SourceSync;

@@ -1,7 +1,7 @@
 //! The errors of a sync, and which of them are retried.
 
 use apiserver::Failure;
-use controllers::delivery::repository::RepositoryError;
+use delivery::repository::RepositoryError;
 use model::Problem;
 use raft::ProposeError;
 use state::{Outcome, Refusal};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use controllers::delivery::{units, unpushed};
+use delivery::{units, unpushed};
 use git::{Reference, watch::Watch};
 use kinds::{Commit, GitReference};
 use leader::poll_after;

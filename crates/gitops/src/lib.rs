@@ -20,7 +20,7 @@
 //! the steps for each folder of a source with units. `drift` restores deleted objects, `plan` runs
 //! steps 1 to 4 as a preview, and `write_back` turns API writes and rollbacks into commits.
 //!
-//! Never here: what is due and what is allowed. `leader` and `controllers::delivery` decide that.
+//! Never here: what is due and what is allowed. `leader` and `delivery` decide that.
 
 mod apply;
 mod clock;

@@ -2,10 +2,8 @@
 
 use std::{sync::PoisonError, time::Duration};
 
-use controllers::{
-    delivery::{intake::Candidate, recall::PreviousCluster, unpushed},
-    survivors::Patience,
-};
+use controllers::{recall::PreviousCluster, survivors::Patience};
+use delivery::{intake::Candidate, unpushed};
 use leader::Tip;
 use model::{CommitId, Timestamp};
 use state::View;

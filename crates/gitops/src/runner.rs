@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use controllers::delivery::{unpushed, unpushed::PendingPush};
+use delivery::{unpushed, unpushed::PendingPush};
 use leader::{PollWork, Pusher, RepairWork, Repairer, SourcePoller};
 use model::CommitName;
 use tokio::time::Instant;

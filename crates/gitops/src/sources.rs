@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use controllers::delivery::{intake::tell_source, source_policy};
+use delivery::{intake::update_source_status, source_policy};
 use git::{Auth, Mirror, PrivateKey, Reference, Remote};
 use k8s_openapi::api::core::v1::Secret;
 use kinds::{GitReference, GitSource, GitSourceSpec};
@@ -269,7 +269,8 @@ impl Sources {
             return;
         }
         let result = Err(("InvalidConfiguration", why.to_owned()));
-        let command = tell_source(&self.store.view(), (name, spec), None, result, clock::now());
+        let command =
+            update_source_status(&self.store.view(), (name, spec), None, result, clock::now());
         let Ok(Some(write)) = command else { return };
         if let Err(error) = self.store.propose(vec![write]).await {
             tracing::warn!(event = "source status not written", source = name, %error);

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use controllers::delivery::{
+use delivery::{
     intake::is_news,
     units,
     units::{Folder, Tip},

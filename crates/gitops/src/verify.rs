@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use controllers::delivery::{signatures, signatures::Descent};
+use delivery::{signatures, signatures::Descent};
 use git::{Keys, Reader, SigningKey};
 use kinds::{GitSourceSpec, VerifyMode, VerifySpec};
 use model::{CommitId, Problem, Signature, Timestamp};
@@ -52,7 +52,7 @@ pub(crate) fn verify_commit(
             }
             _ => commits()?,
         };
-        verification.problems.extend(signatures::judge(verify, signed.as_deref()));
+        verification.problems.extend(signatures::validate(verify, signed.as_deref()));
         let newest = signed.into_iter().flatten().find(|signed| signed.commit == *commit);
         verification.signature = newest.and_then(|signed| signed.by.ok());
     }

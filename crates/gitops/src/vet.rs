@@ -1,7 +1,8 @@
 //! Checks files without a cluster: as a commit, against an empty State.
 
 use config::NetworkConfig;
-use controllers::delivery::{intake, intake::admit, vet};
+use controllers::preview::vet;
+use delivery::{intake, intake::admit};
 use git::{Bases, Worktree};
 use kinds::GitSourceSpec;
 use leader::problems_of;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use controllers::delivery::{freeze, intake, intake::Candidate};
+use delivery::{freeze, intake, intake::Candidate};
 use model::{ObjectError, Problem, Timestamp};
 use state::{Command, Outcome, Refusal, View};
 

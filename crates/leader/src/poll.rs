@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use controllers::delivery::{freeze, intake::is_news, source_order, source_policy, units};
+use delivery::{freeze, intake::is_news, source_order, source_policy, units};
 use kinds::{GitSource, GitSourceSpec};
 use model::{CommitId, Object, Timestamp};
 use state::View;
@@ -86,7 +86,7 @@ impl SourcePoller {
             tip.is_some_and(|tip| is_news(view, name, &tip, now))
                 && source_order::is_due(view, name, now)
         };
-        let is_changed = |name: &str, unit: &GitSource| !source_policy::is_judged(name, unit);
+        let is_changed = |name: &str, unit: &GitSource| !source_policy::is_validated(name, unit);
         let of_unit = |(object, unit): (&Object, &GitSource)| {
             let name = object.key().name.as_str();
             is_due(name) || is_changed(name, unit)

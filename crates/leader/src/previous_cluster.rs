@@ -1,6 +1,6 @@
 //! What a new cluster takes over from an earlier one: from its State, or from its status branch.
 
-use controllers::{delivery::recall::PreviousCluster, survivors::Patience};
+use controllers::{recall::PreviousCluster, survivors::Patience};
 use model::{RequestId, Timestamp};
 use state::{Entry, Outcome, Refusal, State, View};
 

@@ -5,7 +5,7 @@ use std::{
     num::NonZero,
 };
 
-use controllers::Hearer;
+use delivery::notices::NoticeReceiver;
 use kinds::CommitState;
 use model::{CommitId, CommitName, Revision, Timestamp};
 use report::Burst;
@@ -60,7 +60,7 @@ pub enum PublishWork {
 #[derive(Clone, Debug)]
 pub struct Publisher {
     /// The receivers of notices.
-    receivers: Vec<Hearer>,
+    receivers: Vec<NoticeReceiver>,
     /// Notes whose notices are in the outbox: a note may wait for the remote longer than they do.
     with_notices: BTreeSet<u64>,
     burst: Burst,
@@ -92,7 +92,7 @@ enum Step {
 
 impl Publisher {
     /// A publisher for a new leader.
-    pub fn new(receivers: Vec<Hearer>) -> Self {
+    pub fn new(receivers: Vec<NoticeReceiver>) -> Self {
         Self {
             receivers,
             with_notices: BTreeSet::new(),
@@ -218,7 +218,7 @@ impl Publisher {
             Step::NoticesAhead(view) | Step::Notices(view) => {
                 let fresh = view.due_notes().filter(|(id, _)| !self.with_notices.contains(id));
                 let notes: Vec<(u64, CommitName)> = fresh.map(|(id, c)| (id, c.clone())).collect();
-                let commands = controllers::notices(view, &self.receivers, &notes, now);
+                let commands = delivery::notices::notices(view, &self.receivers, &notes, now);
                 (!commands.is_empty()).then_some(PublishWork::Notify(commands))
             }
             Step::Begin(view) | Step::Branch(view) => (self.has_branch

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use controllers::delivery::{units, unpushed, unpushed::PendingPush};
+use delivery::{units, unpushed, unpushed::PendingPush};
 use model::{CommitId, Timestamp};
 use state::View;
 

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use controllers::delivery::{drift, rollback, units};
+use delivery::{drift, rollback, units};
 use model::{CommitName, Key, Timestamp};
 use state::View;
 

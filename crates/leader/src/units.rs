@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use controllers::delivery::{
+use delivery::{
     intake::is_news,
     source_policy, units,
     units::{Tip, TipOutcome},
@@ -221,7 +221,7 @@ fn need_of(
     files: &mut dyn UnitFiles,
     now: Timestamp,
 ) -> Look {
-    let judged = unit.status.judged.as_ref().filter(|_| source_policy::is_judged(name, unit));
+    let judged = unit.status.judged.as_ref().filter(|_| source_policy::is_validated(name, unit));
     let judged = judged.and_then(|judged| CommitId::parse(judged.commit.as_deref()?));
     let Some(judged) = judged else { return Look::Yes };
     if judged == tip.commit {
@@ -235,7 +235,7 @@ fn need_of(
     let waits = view.commit_of(name, &judged).is_some_and(|commit| {
         commit.status.failure.is_some() || commit.status.state == CommitState::Held
     });
-    if differs == Some(true) || (is_refused || waits) && tip.asks_again() {
+    if differs == Some(true) || (is_refused || waits) && tip.requests_revalidation() {
         return Look::Yes;
     }
     let own = format!("{}/", unit.spec.path);

@@ -6,7 +6,7 @@
 //! (docs/adr/0021-writes-become-commits.md). An operational write that the branch cannot take now
 //! is applied first and pushed later (docs/adr/0075-unpushed-commits.md).
 
-use controllers::delivery::{freeze, unpushed};
+use delivery::{freeze, unpushed};
 use kinds::{Commit, CommitState, GitSource};
 use model::{CommitFailure, CommitId, Problem};
 use state::{MAIN_SOURCE, View};
@@ -203,7 +203,8 @@ fn after_sync(view: &View, commit: CommitId) -> Result<WriteWork, CommitFailure>
 fn obstacle(view: &View, tip: &CommitId) -> CommitFailure {
     let hold = view.get::<Commit>("", tip.as_str()).and_then(|known| known.status.hold.as_ref());
     if let Some(hold) = hold.filter(|_| is_held(view, tip)) {
-        let why = format!("commit {} is the newest, and {}", tip.short(), freeze::words(hold));
+        let why =
+            format!("commit {} is the newest, and {}", tip.short(), freeze::hold_message(hold));
         return CommitFailure::Forbidden(why);
     }
     let message = format!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use controllers::Hearer;
+use delivery::notices::NoticeReceiver;
 use kinds::{Commit, CommitState, NoticeKind};
 use leader::NoticeWork;
 use model::CommitName;
@@ -30,8 +30,8 @@ pub(super) struct Chat {
 
 impl Chat {
     /// The chat as a server knows it.
-    pub(super) fn hearer(&self) -> Hearer {
-        Hearer { name: NAME.to_owned(), kind: NoticeKind::Slack }
+    pub(super) fn hearer(&self) -> NoticeReceiver {
+        NoticeReceiver { name: NAME.to_owned(), kind: NoticeKind::Slack }
     }
 
     /// Takes a notice. Returns whether it is a new one, and fails when the sender gets no answer.

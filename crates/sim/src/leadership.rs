@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use controllers::{
-    Hearer,
-    delivery::{source_policy::guests, unpushed::PendingPush},
-};
+use delivery::{notices::NoticeReceiver, source_policy::guests, unpushed::PendingPush};
 use kinds::GitSourceSpec;
 use leader::{
     Agents, Driver, DriverConfig, Notifier, PublishWork, Publisher, Pusher, RepairWork, Repairer,
@@ -71,7 +68,7 @@ impl Leadership {
     pub(super) fn new(
         term: u64,
         config: Arc<DriverConfig>,
-        chat: Option<&Hearer>,
+        chat: Option<&NoticeReceiver>,
         clocks: Clocks,
         clock: ClockWatch,
     ) -> Self {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use controllers::delivery::{
+use delivery::{
     intake,
     repository::{GitCommit, Repository, RepositoryError},
 };

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use controllers::delivery::{
+use delivery::{
     failure, intake,
     intake::Candidate,
     repository::Repository as _,

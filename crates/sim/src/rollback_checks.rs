@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use controllers::delivery::{purpose::REVERT_TRAILER, rollback::Rollback};
+use delivery::{purpose::REVERT_TRAILER, rollback::Rollback};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use leader::Verdict;
 use model::{CommitId, CommitName, Object};

@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use controllers::{
-    delivery::{drift, intake, intake::Candidate, recall::PreviousCluster},
-    survivors::Patience,
-};
+use controllers::{recall::PreviousCluster, survivors::Patience};
+use delivery::{drift, intake, intake::Candidate};
 use kinds::GitSourceSpec;
 use leader::{CommitSync, CommitSyncWork, RepairWork, Tip, Verdict, poll_after};
 use model::{CommitId, Key};
@@ -138,7 +136,7 @@ impl World {
             Ok(tip) => (Some(tip), Ok(())),
             Err((reason, message)) => (None, Err((*reason, message.clone()))),
         };
-        match intake::tell_source(&view, (source, &spec), tip, look, now) {
+        match intake::update_source_status(&view, (source, &spec), tip, look, now) {
             Ok(Some(command)) => drop(self.propose(vec![command])),
             Ok(None) => {}
             Err(error) => self.fail(format!("the source cannot be told: {error}")),
@@ -250,8 +248,7 @@ impl World {
         let tree = self.repository.get(commit)?.tree.clone();
         let (found, _) = self.render(&tree, &spec.path);
         let mut candidate = intake::candidate(view, &spec, facts, &found, None, Vec::new());
-        let Ok(()) =
-            controllers::storage::restoration::note(view, &mut candidate, &self.repository);
+        let Ok(()) = delivery::storage::restoration::note(view, &mut candidate, &self.repository);
         Some(candidate)
     }
 }

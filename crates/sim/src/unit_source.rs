@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use controllers::delivery::{
+use delivery::{
     intake::is_news,
     units,
     units::{Folder, Tip},

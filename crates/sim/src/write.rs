@@ -1,7 +1,7 @@
 //! The leader's work for writes through the API that become commits, and for `mainstay rollback`,
 //! as [`lead`] says.
 
-use controllers::delivery::{
+use delivery::{
     freeze,
     purpose::{OPERATION_TRAILER, Operation},
     repository::Repository as _,
@@ -191,7 +191,7 @@ impl World {
         let problems = problems_of(view, &candidate);
         match candidate.held {
             _ if !problems.is_empty() => Err(CommitFailure::Refused(problems)),
-            Some(hold) => Err(CommitFailure::Forbidden(freeze::words(&hold))),
+            Some(hold) => Err(CommitFailure::Forbidden(freeze::hold_message(&hold))),
             None => Ok(Some(commit)),
         }
     }

@@ -97,7 +97,7 @@ impl<'a> Attempt<'a> {
         let write = Attempt::write(self, merged.as_ref().or(new), dry_run);
         let key = new.or(self.live).map(Object::key);
         let name = key.map(|key| key.name.to_string()).unwrap_or_default();
-        validating::judge(&write)
+        validating::validate(&write)
             .map_err(|denied| Failure::denied(self.info, &name, &denied.why, &denied.reason))
     }
 

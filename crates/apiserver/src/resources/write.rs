@@ -246,7 +246,7 @@ async fn prepare(
     let mut mistakes = kinds::new_object_mistakes(info, live, &admitted.object);
     // A status is validated later, together with the rest of the live object.
     if !matches!(onto, Onto::Status(_)) {
-        view.kinds().judge(live, &admitted.object).map_err(refused)?;
+        view.kinds().validate_rules(live, &admitted.object).map_err(refused)?;
         mistakes.extend(kinds::new_definition_mistakes(live, &admitted.object));
     }
     if !mistakes.is_empty() {
@@ -612,7 +612,7 @@ fn status(
     let expect = Expect::At(live.revision());
     // A write of the status may also change labels and annotations, which State stores separately.
     let next = view.kinds().update_status(live, new).map_err(refused)?;
-    view.kinds().judge(Some(live), &next).map_err(refused)?;
+    view.kinds().validate_rules(Some(live), &next).map_err(refused)?;
     let kept = managed_fields::after(api, ask, Some(live), new, &next);
     let next = managed_fields::with(&next, kept)?;
     let (before, after) = (live.value(), next.value());

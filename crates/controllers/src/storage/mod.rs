@@ -10,7 +10,6 @@ pub(super) mod class;
 pub(super) mod ephemeral;
 pub(super) mod volume;
 
-pub use delivery::storage::restoration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 

@@ -761,7 +761,7 @@ fn a_source_says_since_when_its_newest_commit_is_known() {
         let url = "https://example.org/main.git".to_owned();
         let spec = GitSourceSpec { url, ..GitSourceSpec::default() };
         let source = (MAIN_SOURCE, &spec);
-        intake::tell_source(world.view(), source, Some(&tip), Ok(()), world.now).unwrap()
+        intake::update_source_status(world.view(), source, Some(&tip), Ok(()), world.now).unwrap()
     };
     for digit in ['a', 'b'] {
         let write = look(&world, digit).unwrap();

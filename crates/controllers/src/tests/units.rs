@@ -346,7 +346,7 @@ fn a_freeze_of_the_source_keeps_its_units_as_they_are() {
     );
     assert_eq!(names(&world), ["team-a", "team-b"]);
     let why = vec![("Freeze-Override".to_owned(), "it is broken".to_owned())];
-    assert!(Tip { trailers: why.clone(), ..tip('c', &["a"]) }.asks_again());
+    assert!(Tip { trailers: why.clone(), ..tip('c', &["a"]) }.requests_revalidation());
     assert_eq!(look(&mut world, &Tip { trailers: why, ..tip('d', &["a"]) }), "");
     assert_eq!(names(&world), ["team-a"]);
 }

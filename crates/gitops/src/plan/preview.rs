@@ -10,10 +10,8 @@ use std::{
     time::Duration,
 };
 
-use controllers::{
-    delivery::{freeze, intake, intake::Candidate, vet},
-    forecast,
-};
+use controllers::{forecast, preview::vet};
+use delivery::{freeze, intake, intake::Candidate};
 use git::{Merged, Mirror, PLAN_NOTES_REFERENCE};
 use model::{CommitId, Key, Problem, Timestamp};
 use report::{ObjectLine, PlacedPods, PlanReport, UnplacedPods};
@@ -100,10 +98,11 @@ pub(crate) fn plan_of(view: &View, mut candidate: Candidate, now: Timestamp) -> 
     let mut wanted = std::mem::take(&mut candidate.wanted);
     wanted.retain(|desired| !candidate.skips(desired));
     let commit = Some(candidate.commit.to_string());
-    let restored = controllers::storage::restoration::claims(view, &candidate);
+    let restored = delivery::storage::restoration::claims(view, &candidate);
     let Candidate { problems, mut warnings, deletes, held, .. } = candidate;
-    warnings
-        .extend(held.map(|hold| Problem { message: freeze::words(&hold), ..Problem::default() }));
+    warnings.extend(
+        held.map(|hold| Problem { message: freeze::hold_message(&hold), ..Problem::default() }),
+    );
     if !problems.is_empty() {
         return PlanReport { commit, problems, warnings, ..PlanReport::default() };
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use controllers::delivery::recall::PreviousCluster;
+use controllers::recall::PreviousCluster;
 use git::{Limits, Mirror, STATUS_BRANCH};
 
 /// Seconds that fetching the branch may take.

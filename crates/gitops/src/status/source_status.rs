@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use controllers::delivery::intake::tell_source;
+use delivery::intake::update_source_status;
 use model::CommitId;
 
 use crate::{
@@ -47,7 +47,7 @@ impl SourceSync {
     ) -> Result<(), Error> {
         let result = result.map_err(|error| (reason_of(error), error.to_string()));
         let source = (self.name.as_str(), &self.current_spec());
-        match tell_source(&self.store.view(), source, tip, result, clock::now())? {
+        match update_source_status(&self.store.view(), source, tip, result, clock::now())? {
             Some(write) => done(self.store.propose(vec![write]).await?),
             None => Ok(()),
         }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use controllers::{Hearer, delivery::status_push};
+use delivery::{notices::NoticeReceiver, status_push};
 use git::{EARLIER_STATUS_BRANCH, Mirror, Person, STATUS_BRANCH, StatusCommit};
 use leader::{PublishPolicy, PublishWork, StatusScope, status_commit};
 use model::CommitId;
@@ -56,7 +56,7 @@ pub struct StatusWriter {
     mirror: Arc<Mirror>,
     stats: Arc<StatusWriterStats>,
     /// The receivers of notices.
-    receivers: Vec<Hearer>,
+    receivers: Vec<NoticeReceiver>,
     /// The length at which the status branch begins again.
     commits_max: Option<NonZero<usize>>,
     policy: PublishPolicy,
@@ -69,7 +69,7 @@ impl StatusWriter {
         store: Store,
         mirror: Arc<Mirror>,
         stats: Arc<StatusWriterStats>,
-        receivers: Vec<Hearer>,
+        receivers: Vec<NoticeReceiver>,
         policy: PublishPolicy,
         commits_max: Option<NonZero<usize>>,
     ) -> Self {

@@ -1,11 +1,9 @@
 //! Compares a rendered commit with State. The result is a candidate: its changes and its problems.
 
-use controllers::{
-    delivery::{
-        approval, intake,
-        intake::{Candidate, Facts},
-        signatures::Descent,
-    },
+use delivery::{
+    approval, intake,
+    intake::{Candidate, Facts},
+    signatures::Descent,
     storage::restoration::History,
 };
 use git::Reader;
@@ -94,7 +92,7 @@ pub(crate) fn candidate(
     let manifests = rendered.manifests();
     let mut candidate =
         intake::candidate(view, spec, facts, manifests, suspects.as_ref(), problems);
-    controllers::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
+    delivery::storage::restoration::note(view, &mut candidate, &MirrorHistory(reader))?;
     if is_approved {
         let problem = inherited_deletion(reader, view, &candidate, approver)?;
         candidate.problems.extend(problem);

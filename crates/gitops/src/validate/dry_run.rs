@@ -1,6 +1,6 @@
 //! Validates a candidate against the quota and a copy of State, without proposing it.
 
-use controllers::delivery::{intake, intake::Candidate};
+use delivery::{intake, intake::Candidate};
 use model::Problem;
 use state::View;
 

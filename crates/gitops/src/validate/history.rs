@@ -1,6 +1,6 @@
 //! The commits of a mirror, for the decision which volumes a revert brings back.
 
-use controllers::storage::restoration::History;
+use delivery::storage::restoration::History;
 use git::Reader;
 use model::CommitId;
 

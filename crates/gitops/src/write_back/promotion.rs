@@ -1,7 +1,7 @@
 //! The commits of `mainstay promote` and `mainstay approve`.
 
 use apiserver::{Failure, Peer};
-use controllers::delivery::approval::approval;
+use delivery::approval::approval;
 use git::Message;
 use kinds::Commit;
 use model::CommitId;

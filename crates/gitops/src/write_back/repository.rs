@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use controllers::delivery::{
+use delivery::{
     repository::{GitCommit, Repository, RepositoryError},
     rollback::Rollback,
     unpushed,

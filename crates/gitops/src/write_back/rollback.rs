@@ -1,10 +1,10 @@
 //! Rollbacks: automatic ones after a failed rollout, and those that a person asks for.
-//! [`controllers::delivery::rollback`] builds them; here they are checked, committed and applied.
+//! [`delivery::rollback`] builds them; here they are checked, committed and applied.
 
 use std::time::Duration;
 
 use apiserver::{CommitFailure, RollbackRequest, cli_routes::RollbackReport};
-use controllers::delivery::{
+use delivery::{
     failure, rollback,
     rollback::{RevertError, Rollback},
     rollback_preview, unpushed,

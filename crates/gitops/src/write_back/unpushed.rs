@@ -1,9 +1,9 @@
 //! Runs commits before they are on the branch, pushes them, and rebases them when the branch moves
-//! (docs/adr/0075-unpushed-commits.md). [`controllers::delivery::unpushed`] decides; leader only.
+//! (docs/adr/0075-unpushed-commits.md). [`delivery::unpushed`] decides; leader only.
 
 use std::time::Duration;
 
-use controllers::delivery::{intake::Candidate, unpushed, unpushed::PendingPush};
+use delivery::{intake::Candidate, unpushed, unpushed::PendingPush};
 use git::Delivery;
 use kinds::UnpushedCommits;
 use leader::Verdict;

@@ -99,7 +99,11 @@ impl Kinds {
     /// Applies the rules of a custom kind to an object that replaces `live`, or to a new object, in
     /// addition to [`admit`](Self::admit). Called when an object is admitted, never by State: an
     /// entry of the log must be applied without the cost of the rules.
-    pub fn judge(&self, live: Option<&Object>, new: &Object) -> Result<(), Vec<FieldError>> {
+    pub fn validate_rules(
+        &self,
+        live: Option<&Object>,
+        new: &Object,
+    ) -> Result<(), Vec<FieldError>> {
         match self.lookup(&new.key().kind).map(|info| (info, &info.nature)) {
             Some((info, Nature::Custom(custom))) => custom.validate_rules(info, live, new),
             _ => Ok(()),

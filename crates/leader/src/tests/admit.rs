@@ -1,6 +1,6 @@
 //! A commit on its way into State, while others write.
 
-use controllers::delivery::intake::Candidate;
+use delivery::intake::Candidate;
 use model::{Object, RequestId};
 use state::{Draft, LOG_VERSION, Refusal};
 

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
 
 use config::Section;
-use controllers::Hearer;
+use delivery::notices::NoticeReceiver;
 use futures_util::future::{OptionFuture, join_all};
 use gitops::StatusWriter;
 use supervisor::CriticalTasks;
@@ -67,7 +67,8 @@ pub(crate) fn spawn(
     }));
     loops.spawn(restarter.run(&[Section::Notify], |server, active, stop| {
         let notify = active.config.notify.iter();
-        let hearers = notify.map(|to| Hearer { name: to.name.clone(), kind: to.kind }).collect();
+        let hearers =
+            notify.map(|to| NoticeReceiver { name: to.name.clone(), kind: to.kind }).collect();
         let source = &active.config.source;
         let (store, mirror) = (server.store.shared(), server.mirror.clone());
         let policy = publish_policy(source, mirror.remote());

@@ -1,7 +1,7 @@
 //! Sorts writes into those that may share a commit, and limits the order that they set.
 
 use apiserver::WriteRequest;
-use controllers::delivery::purpose::Operation;
+use delivery::purpose::Operation;
 use kinds::{Freeze, HOOK_SCOPE, ORDER_SCOPE};
 use leader::WriteKind;
 use model::Object;

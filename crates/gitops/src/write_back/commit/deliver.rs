@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use apiserver::CommitFailure;
-use controllers::delivery::{freeze, unpushed};
+use delivery::{freeze, unpushed};
 use git::Delivery;
 use kinds::UnpushedCommit;
 use leader::{PushEnd, Verdict, WriteKind, WriteWork, Writer};
@@ -145,7 +145,7 @@ impl SourceSync {
             return Err(CommitFailure::Refused(candidate.problems));
         }
         if let Some(hold) = &candidate.held {
-            return Err(CommitFailure::Forbidden(freeze::words(hold)));
+            return Err(CommitFailure::Forbidden(freeze::hold_message(hold)));
         }
         let verdict =
             self.admit_unpushed(&view, candidate, commits, Vec::new(), Webhooks::Required);

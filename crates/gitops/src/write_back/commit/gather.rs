@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use apiserver::{CommitFailure, WriteRequest, adoptable};
-use controllers::delivery::{freeze, intake, intake::Facts, side_effects};
+use delivery::{freeze, intake, intake::Facts, side_effects};
 use git::Message;
 use kinds::{Commit, CommitSpec, Freeze, GitSourceSpec};
 use model::{FileChanges, Key, Object, Problem, Timestamp};
@@ -152,7 +152,7 @@ impl<'g> Draft<'g> {
             return Err(CommitFailure::Forbidden(why));
         }
         if let Some(hold) = candidate.held.as_ref().filter(|_| !request.key.is::<Freeze>()) {
-            return Err(CommitFailure::Forbidden(freeze::words(hold)));
+            return Err(CommitFailure::Forbidden(freeze::hold_message(hold)));
         }
         if let Some(why) =
             edit_base.quota.refusal_of_commit(view, &candidate.wanted, &candidate.deletes)

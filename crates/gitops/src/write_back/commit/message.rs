@@ -1,12 +1,10 @@
 //! The message and the author of a commit that carries out writes.
 
 use apiserver::WriteRequest;
-use controllers::{
-    delivery::{
-        failure::ON_FAILURE_TRAILER,
-        purpose::{OPERATION_TRAILER, Operation, VIA_TRAILER},
-    },
-    storage::takes_claims,
+use controllers::storage::takes_claims;
+use delivery::{
+    failure::ON_FAILURE_TRAILER,
+    purpose::{OPERATION_TRAILER, Operation, VIA_TRAILER},
 };
 use git::{Message, Person};
 use model::{Key, Timestamp};

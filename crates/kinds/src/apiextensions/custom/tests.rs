@@ -294,7 +294,7 @@ fn rules_are_asked_of_what_changes() {
     let of = |spec: Value| {
         let admitted = kinds.admit(plum("v1", spec), Strictness::Strict);
         let object = admitted.map(|admitted| kinds.create(&admitted.object));
-        object.and_then(|object| kinds.judge(None, &object).map(|()| object))
+        object.and_then(|object| kinds.validate_rules(None, &object).map(|()| object))
     };
     let words = |errors: Vec<FieldError>| {
         errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
@@ -306,7 +306,7 @@ fn rules_are_asked_of_what_changes() {
     assert_eq!(words(black), "spec.color: Invalid value: one color, and not black");
     let after = |spec: Value| {
         let new = kinds.replace(&live, plum("v1", spec), Strictness::Strict).unwrap().object;
-        kinds.judge(Some(&live), &new).map_err(words)
+        kinds.validate_rules(Some(&live), &new).map_err(words)
     };
     let same = json!({ "size": 3, "color": "red", "parts": [part("y", 2), part("z", 9)] });
     assert_eq!(after(same), Ok(()));
@@ -336,8 +336,8 @@ fn rules_are_asked_of_a_status_and_not_of_what_goes() {
     };
     let (live, next) = (with(true, &|_| {}), with(false, &|_| {}));
     let next = kinds.update_status(&live, &next).unwrap();
-    assert_eq!(kinds.judge(Some(&live), &next).unwrap_err().len(), 1);
-    assert_eq!(kinds.judge(Some(&next), &live), Ok(()));
+    assert_eq!(kinds.validate_rules(Some(&live), &next).unwrap_err().len(), 1);
+    assert_eq!(kinds.validate_rules(Some(&next), &live), Ok(()));
     let going = with(true, &|v| v["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into());
-    assert_eq!(kinds.judge(Some(&going), &next), Ok(()));
+    assert_eq!(kinds.validate_rules(Some(&going), &next), Ok(()));
 }
