@@ -156,7 +156,7 @@ fn secret() -> Key {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_ingress_that_asks_gets_a_certificate() {
+async fn annotated_ingress_gets_an_acme_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let (proxy, node) = (Proxy::start().await, NodeName::new("edge"));
     let authority = Authority::start(Some(proxy.http)).await;
@@ -195,7 +195,7 @@ async fn an_account_that_the_server_has_lost_is_registered_again() {
 
 /// Must not happen: repeated orders without a pause for a host that cannot be reached.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_leads_nowhere_is_told_and_left_for_a_while() {
+async fn unreachable_host_emits_an_event_and_backs_off_acme_orders() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::start(None).await;
     let server = server(dir.path(), &authority, &NodeName::new("edge")).await;

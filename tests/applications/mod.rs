@@ -120,8 +120,10 @@ fn printed(w: &World, nodes: &[u8], workload: &str) -> Vec<String> {
 }
 
 #[test]
-fn applications_live_through_their_days() {
-    let Some(w) = World::up("applications_live_through_their_days", 3) else { return };
+fn applications_survive_update_scale_rebalance_and_revert() {
+    let Some(w) = World::up("applications_survive_update_scale_rebalance_and_revert", 3) else {
+        return;
+    };
     w.servers(1, CALM);
     w.agents(&[1, 2]);
     let two = [1, 2];

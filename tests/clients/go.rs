@@ -143,8 +143,8 @@ const BEGINNINGS: [&str; 2] =
     ["KUBE_FEATURE_WatchListClient=false", "KUBE_FEATURE_WatchListClient=true"];
 
 #[test]
-fn informers_see_every_event_once_while_the_leader_dies_and_they_change_servers() {
-    let test = "informers_see_every_event_once_while_the_leader_dies_and_they_change_servers";
+fn informers_see_every_event_once_across_leader_failover() {
+    let test = "informers_see_every_event_once_across_leader_failover";
     let Some(program) = program(test) else { return };
     let world = World::up(3);
     let leader = world.leader();
@@ -174,8 +174,8 @@ fn informers_see_every_event_once_while_the_leader_dies_and_they_change_servers(
 }
 
 #[test]
-fn leader_election_outlives_the_leader_of_the_servers() {
-    let Some(program) = program("leader_election_outlives_the_leader_of_the_servers") else {
+fn client_go_leader_election_survives_raft_leader_failure() {
+    let Some(program) = program("client_go_leader_election_survives_raft_leader_failure") else {
         return;
     };
     let world = World::up(3);
@@ -194,8 +194,8 @@ fn leader_election_outlives_the_leader_of_the_servers() {
 
 /// The typed client for definitions always writes protobuf.
 #[test]
-fn a_definition_is_brought_by_the_typed_client() {
-    let Some(program) = program("a_definition_is_brought_by_the_typed_client") else { return };
+fn typed_client_creates_a_crd_over_protobuf() {
+    let Some(program) = program("typed_client_creates_a_crd_over_protobuf") else { return };
     let world = World::up(1);
     let running = Running::start(&program, &world, 0, ["definitions", "plum"], BEGINNINGS[1]);
     running.hears("created");
@@ -204,8 +204,10 @@ fn a_definition_is_brought_by_the_typed_client() {
 
 /// Prometheus' targets appear and disappear with the objects, in every role.
 #[test]
-fn prometheus_discovers_what_there_is() {
-    let Some(program) = program("prometheus_discovers_what_there_is") else { return };
+fn prometheus_service_discovery_tracks_targets_in_every_role() {
+    let Some(program) = program("prometheus_service_discovery_tracks_targets_in_every_role") else {
+        return;
+    };
     let world = World::up(1);
     let running = Running::start(&program, &world, 0, ["discovery", "seen"], BEGINNINGS[1]);
     running.hears_again("looked for", 6);

@@ -20,7 +20,7 @@ fn helm() -> Option<PathBuf> {
 
 /// What must not happen: a release that cannot be upgraded later, or Helm's own records in Git.
 #[test]
-fn helm_keeps_its_releases_where_git_holds_what_they_make() {
+fn helm_release_objects_are_committed_but_release_secrets_are_not() {
     let Some(program) = helm() else {
         testutil::skip(
             &testutil::test_name(),

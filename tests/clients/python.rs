@@ -24,8 +24,8 @@ fn run(programs: &Path, script: &str, more: &[&str]) -> String {
 }
 
 #[test]
-fn typed_calls_of_the_python_client_do_what_they_say() {
-    let Some(programs) = environment("typed_calls_of_the_python_client_do_what_they_say") else {
+fn python_client_typed_calls_work() {
+    let Some(programs) = environment("python_client_typed_calls_work") else {
         return;
     };
     let output = run(&programs, "typed.py", &[]);
@@ -38,9 +38,8 @@ const REQUESTS: &str = "1000";
 
 /// `MAINSTAY_SCHEMATHESIS_REQUESTS=20000` sends more requests.
 #[test]
-fn answers_have_the_shape_that_the_openapi_documents_say() {
-    let Some(programs) = environment("answers_have_the_shape_that_the_openapi_documents_say")
-    else {
+fn responses_conform_to_the_openapi_schemas() {
+    let Some(programs) = environment("responses_conform_to_the_openapi_schemas") else {
         return;
     };
     let requests = std::env::var("MAINSTAY_SCHEMATHESIS_REQUESTS");

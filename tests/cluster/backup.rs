@@ -38,8 +38,8 @@ fn uid(list: &Value) -> Option<String> {
 }
 
 #[test]
-fn a_cluster_goes_on_from_its_backup_and_nodes_keep_what_they_run() {
-    let test = "a_cluster_goes_on_from_its_backup_and_nodes_keep_what_they_run";
+fn cluster_restores_from_backup_without_restarting_pods() {
+    let test = "cluster_restores_from_backup_without_restarting_pods";
     let Some(w) = World::up(test, 3) else { return };
     w.servers(1, &format!("{CALM}{DIRECT}"));
     w.agents(&[2, 3]);
@@ -107,8 +107,8 @@ fn a_cluster_goes_on_from_its_backup_and_nodes_keep_what_they_run() {
 /// What must not happen: two of three machines are lost for good, and what only the cluster knew is
 /// lost with them, although the third has all of it.
 #[test]
-fn a_cluster_goes_on_from_the_last_of_its_servers() {
-    let test = "a_cluster_goes_on_from_the_last_of_its_servers";
+fn cluster_recovers_from_its_last_surviving_server() {
+    let test = "cluster_recovers_from_its_last_surviving_server";
     let Some(w) = World::up(test, 3) else { return };
     w.servers(3, &format!("{CALM}{DIRECT}"));
     w.agents(&[3]);

@@ -80,8 +80,8 @@ pub(crate) fn lose_servers(w: &World, clone: &Path) {
 }
 
 #[test]
-fn a_new_cluster_from_the_clone_keeps_what_the_nodes_run() {
-    let Some(w) = World::up("a_new_cluster_from_the_clone_keeps_what_the_nodes_run", 3) else {
+fn cluster_rebuilt_from_a_git_clone_adopts_running_pods() {
+    let Some(w) = World::up("cluster_rebuilt_from_a_git_clone_adopts_running_pods", 3) else {
         return;
     };
     w.servers(1, CALM);

@@ -32,8 +32,8 @@ fn witnesses(w: &World, node: u8) -> Option<usize> {
 /// Nodes 1 and 2 lose the server before node 3 loses everything, and their lease is shorter: so
 /// when node 3 has stopped its pod, only witnesses can have kept theirs running.
 #[test]
-fn stateful_pods_outlive_the_servers_unless_their_node_is_cut_off() {
-    let test = "stateful_pods_outlive_the_servers_unless_their_node_is_cut_off";
+fn stateful_pods_survive_server_outage_unless_their_node_is_partitioned() {
+    let test = "stateful_pods_survive_server_outage_unless_their_node_is_partitioned";
     let Some(w) = World::up(test, 3) else { return };
     w.servers(1, CALM);
     for (node, seconds) in [(1, 30), (2, 30), (3, 36)] {
@@ -61,8 +61,8 @@ fn stateful_pods_outlive_the_servers_unless_their_node_is_cut_off() {
 
 /// The pods are isolated by a NetworkPolicy or on the host's network.
 #[test]
-fn pods_resolve_names_while_their_agent_is_away() {
-    let Some(w) = World::up("pods_resolve_names_while_their_agent_is_away", 2) else { return };
+fn pod_dns_works_while_the_agent_is_down() {
+    let Some(w) = World::up("pod_dns_works_while_the_agent_is_down", 2) else { return };
     w.servers(1, CALM);
     w.agents(&[1, 2]);
     let on_host = json!({"hostNetwork": true, "dnsPolicy": "ClusterFirstWithHostNet"});

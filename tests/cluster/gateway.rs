@@ -39,8 +39,8 @@ fn definition() -> String {
 }
 
 #[test]
-fn a_gateway_answers_at_every_node_whoever_defines_it() {
-    let test = "a_gateway_answers_at_every_node_whoever_defines_it";
+fn gateway_serves_on_every_node_with_or_without_an_installed_crd() {
+    let test = "gateway_serves_on_every_node_with_or_without_an_installed_crd";
     let Some(w) = World::up(test, 2) else { return };
     w.servers(1, CALM);
     w.agents(&[1, 2]);

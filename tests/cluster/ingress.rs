@@ -51,8 +51,8 @@ pub(crate) fn statuses(w: &World, node: u8, count: u32) -> BTreeMap<String, u32>
 
 /// What must not happen: a failed request during a rollout, or while no server runs.
 #[test]
-fn a_site_answers_at_every_node_through_rollouts_and_without_servers() {
-    let test = "a_site_answers_at_every_node_through_rollouts_and_without_servers";
+fn ingress_serves_on_every_node_during_rollouts_and_server_outage() {
+    let test = "ingress_serves_on_every_node_during_rollouts_and_server_outage";
     let Some(w) = World::up(test, 2) else { return };
     w.servers(1, CALM);
     w.agents(&NODES);

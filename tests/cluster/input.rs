@@ -27,8 +27,8 @@ fn refused(w: &World, commit: &str, what: &str) -> String {
 }
 
 #[test]
-fn bad_commits_are_refused_within_bounds_and_the_next_good_one_runs() {
-    let test = "bad_commits_are_refused_within_bounds_and_the_next_good_one_runs";
+fn invalid_commits_are_rejected_in_bounded_memory_and_the_next_valid_one_applies() {
+    let test = "invalid_commits_are_rejected_in_bounded_memory_and_the_next_valid_one_applies";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, CALM);
     let good = w.push(&[("ns.yaml", NAMESPACE)], "good");
@@ -92,7 +92,7 @@ fn bad_commits_are_refused_within_bounds_and_the_next_good_one_runs() {
 }
 
 #[test]
-fn hostile_urls_and_references_are_refused_with_words() {
+fn init_rejects_malicious_urls_and_refs_with_an_error_message() {
     // Without a cluster: each input must be refused before it reaches one.
     let dir = tempfile::tempdir().unwrap();
     let init = |n: usize, args: &[&str]| {

@@ -40,8 +40,8 @@ fn refused(w: &World, token: &str, hash: &str, dir: &str) -> String {
 }
 
 #[test]
-fn only_who_has_a_good_token_and_the_right_hash_joins() {
-    let test = "only_who_has_a_good_token_and_the_right_hash_joins";
+fn join_requires_a_valid_token_and_matching_ca_hash() {
+    let test = "join_requires_a_valid_token_and_matching_ca_hash";
     let Some(w) = World::up(test, 2) else { return };
     w.servers(1, CALM);
     let (server, _, hash) = w.join_parts();
@@ -105,8 +105,8 @@ fn only_who_has_a_good_token_and_the_right_hash_joins() {
 /// cluster's keys; a second machine with the same name takes over the pods of the first; the audit
 /// log does not name the machines that joined.
 #[test]
-fn a_machine_joins_as_what_its_token_says_and_under_a_name_of_its_own() {
-    let test = "a_machine_joins_as_what_its_token_says_and_under_a_name_of_its_own";
+fn join_enforces_the_token_role_and_unique_node_names() {
+    let test = "join_enforces_the_token_role_and_unique_node_names";
     let Some(w) = World::up(test, 3) else { return };
     let audit = w.path("audit.log");
     w.servers(1, &format!("{CALM}audit: {{file: {}}}\n", audit.display()));
@@ -155,8 +155,10 @@ fn a_machine_joins_as_what_its_token_says_and_under_a_name_of_its_own() {
 }
 
 #[test]
-fn a_stranger_is_told_health_and_version_only() {
-    let Some(w) = World::up("a_stranger_is_told_health_and_version_only", 2) else { return };
+fn anonymous_clients_can_read_only_health_and_version() {
+    let Some(w) = World::up("anonymous_clients_can_read_only_health_and_version", 2) else {
+        return;
+    };
     w.servers(1, CALM);
     w.agents(&[2]);
     let url = |path: &str| format!("https://{}:6443{path}", World::address(1));
@@ -251,8 +253,8 @@ fn certificates_are_renewed_before_they_end() {
 /// What must not happen: a node that was deleted, because its machine was stolen or sold, goes on
 /// with the certificate that it has.
 #[test]
-fn a_node_that_is_deleted_is_shut_out_until_it_joins_again() {
-    let test = "a_node_that_is_deleted_is_shut_out_until_it_joins_again";
+fn deleted_node_loses_access_until_it_rejoins() {
+    let test = "deleted_node_loses_access_until_it_rejoins";
     let Some(w) = World::up(test, 2) else { return };
     w.servers(1, CALM);
     w.agents(&[2]);

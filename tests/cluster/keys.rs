@@ -27,8 +27,8 @@ fn ask(w: &World, node: u8, ca: &Path, args: &[&str]) -> Option<Value> {
 /// What must not happen: a machine, a person or a program in a pod is refused while the keys are
 /// replaced, or the old CA counts afterwards.
 #[test]
-fn the_keys_are_replaced_while_everything_goes_on() {
-    let test = "the_keys_are_replaced_while_everything_goes_on";
+fn ca_and_key_rotation_causes_no_downtime() {
+    let test = "ca_and_key_rotation_causes_no_downtime";
     let Some(w) = World::up(test, 3) else { return };
     w.servers(3, CALM);
     w.agents(&[2]);

@@ -25,8 +25,11 @@ fn has_members(w: &World, node: u8, addresses: &[String]) {
 
 /// What must not happen: a write is lost, or a node is lost with the server at which it joined.
 #[test]
-fn servers_come_go_and_move_under_writes() {
-    let Some(w) = World::up("servers_come_go_and_move_under_writes", 5) else { return };
+fn servers_join_leave_and_change_address_without_losing_writes() {
+    let Some(w) = World::up("servers_join_leave_and_change_address_without_losing_writes", 5)
+    else {
+        return;
+    };
     w.servers(1, STEADY);
     w.agents(&[5]);
     Traffic::during(&w, 5, |traffic| {

@@ -83,8 +83,8 @@ fn nothing_is_orphaned(w: &World, node: u8) {
 }
 
 #[test]
-fn an_agent_that_comes_back_finds_everything_as_it_was() {
-    let test = "an_agent_that_comes_back_finds_everything_as_it_was";
+fn agent_restart_leaves_pods_running() {
+    let test = "agent_restart_leaves_pods_running";
     let Some(w) = World::up(test, 2) else { return };
     let before = running(&w, CALM, &[1, 2], 4);
     let names = hosts(&before);
@@ -110,8 +110,8 @@ fn an_agent_that_comes_back_finds_everything_as_it_was() {
 
 /// The API shows such a pod; what happens to the mirror does nothing to the pod.
 #[test]
-fn a_pod_from_a_file_of_its_node_runs_and_is_shown() {
-    let test = "a_pod_from_a_file_of_its_node_runs_and_is_shown";
+fn static_pod_runs_and_has_a_mirror_pod() {
+    let test = "static_pod_runs_and_has_a_mirror_pod";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, CALM);
     w.agents(&[1]);
@@ -153,8 +153,8 @@ fn a_pod_from_a_file_of_its_node_runs_and_is_shown() {
 
 /// systemd stops the agent before Docker. Its answer is that of a small program here.
 #[test]
-fn pods_end_by_priority_when_their_machine_shuts_down() {
-    let test = "pods_end_by_priority_when_their_machine_shuts_down";
+fn graceful_node_shutdown_terminates_pods_by_priority() {
+    let test = "graceful_node_shutdown_terminates_pods_by_priority";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, CALM);
     w.agents(&[1]);
@@ -208,8 +208,8 @@ fn pods_end_by_priority_when_their_machine_shuts_down() {
 /// The agent dies after each of these side effects; `tests/pods` tests every point, this test
 /// changes the wanted pods while the agent is dead.
 #[test]
-fn an_agent_that_dies_half_way_leaves_nothing_behind() {
-    let test = "an_agent_that_dies_half_way_leaves_nothing_behind";
+fn agent_crash_during_pod_start_or_stop_leaks_nothing() {
+    let test = "agent_crash_during_pod_start_or_stop_leaks_nothing";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, CALM);
     w.agents(&[1]);
@@ -281,8 +281,8 @@ fn with_volume(name: &str) -> String {
 
 /// A Docker that does not answer leaves the state of its containers unknown.
 #[test]
-fn a_docker_that_hangs_or_dies_is_unknown_and_not_dead() {
-    let test = "a_docker_that_hangs_or_dies_is_unknown_and_not_dead";
+fn docker_hang_or_crash_does_not_evict_pods() {
+    let test = "docker_hang_or_crash_does_not_evict_pods";
     let Some(w) = World::up(test, 2) else { return };
     let mut before = running(&w, &hasty(), &[1, 2], 4);
     for hang in [true, false] {
@@ -336,8 +336,8 @@ fn a_docker_that_hangs_or_dies_is_unknown_and_not_dead() {
 }
 
 #[test]
-fn a_node_that_is_cut_off_is_replaced_and_comes_back_empty() {
-    let test = "a_node_that_is_cut_off_is_replaced_and_comes_back_empty";
+fn partitioned_node_has_its_pods_rescheduled_and_rejoins_empty() {
+    let test = "partitioned_node_has_its_pods_rescheduled_and_rejoins_empty";
     let Some(w) = World::up(test, 3) else { return };
     let before = running(&w, &hasty(), &[1, 2, 3], 3);
     let lost: Vec<&Pod> = before.iter().filter(|p| p.node == 3).collect();
@@ -378,8 +378,8 @@ fn takes_pods(w: &World, node: u8) {
 }
 
 #[test]
-fn a_node_that_lost_power_comes_back_clean() {
-    let test = "a_node_that_lost_power_comes_back_clean";
+fn node_recovers_cleanly_from_power_loss() {
+    let test = "node_recovers_cleanly_from_power_loss";
     let Some(w) = World::up(test, 2) else { return };
     let before = running(&w, &hasty(), &[1, 2], 4);
     // The node is off for so long that its pods are replaced.

@@ -15,13 +15,13 @@ const RESUME: Duration = Duration::from_secs(3);
 
 /// Also on machines that have IPv6 alone.
 #[test]
-fn a_commit_runs_on_three_servers_and_two_nodes() {
+fn commit_deploys_on_three_servers_and_two_nodes_over_ipv6() {
     const RANGES: &str = "\
 network:
   podCidr: 10.244.0.0/16,fd00:10:244::/64
   serviceCidr: 10.96.0.0/16,fd00:10:96::/112
 ";
-    let test = "a_commit_runs_on_three_servers_and_two_nodes";
+    let test = "commit_deploys_on_three_servers_and_two_nodes_over_ipv6";
     let Some(w) = World::up_without_ipv4(test, 3) else { return };
     w.servers(3, &format!("{CALM}{RANGES}"));
     w.agents(&[2, 3]);
@@ -78,8 +78,8 @@ fn never_restarted(found: &[(u8, Container)]) {
 }
 
 #[test]
-fn a_leader_killed_mid_rollout_costs_three_seconds_and_nothing_else() {
-    let test = "a_leader_killed_mid_rollout_costs_three_seconds_and_nothing_else";
+fn leader_failover_mid_rollout_takes_three_seconds_and_recreates_no_pods() {
+    let test = "leader_failover_mid_rollout_takes_three_seconds_and_recreates_no_pods";
     let Some(w) = World::up(test, 3) else { return };
     // The default election times, as the test measures them.
     w.servers(3, "");
@@ -137,8 +137,8 @@ pub(crate) fn servers(w: &World, node: u8) -> serde_json::Value {
 /// What must not happen: a lost machine stays a member for ever, until the loss of the next machine
 /// ends all writes.
 #[test]
-fn a_cluster_that_lost_a_server_is_whole_again() {
-    let Some(w) = World::up("a_cluster_that_lost_a_server_is_whole_again", 3) else { return };
+fn lost_server_can_be_replaced_or_removed() {
+    let Some(w) = World::up("lost_server_can_be_replaced_or_removed", 3) else { return };
     w.servers(3, CALM);
     let commit = w.push(&[("ns.yaml", NAMESPACE)], "one");
     w.healthy(1, &commit);
@@ -182,8 +182,8 @@ fn config_map(n: u32) -> String {
 }
 
 #[test]
-fn servers_killed_one_after_the_other_under_a_stream_of_commits_agree() {
-    let test = "servers_killed_one_after_the_other_under_a_stream_of_commits_agree";
+fn servers_converge_after_being_killed_in_turn_under_commit_load() {
+    let test = "servers_converge_after_being_killed_in_turn_under_commit_load";
     let Some(w) = World::up(test, 3) else { return };
     w.servers(3, "");
     w.push(&[("ns.yaml", NAMESPACE)], "begin");
@@ -227,8 +227,11 @@ fn servers_killed_one_after_the_other_under_a_stream_of_commits_agree() {
 }
 
 #[test]
-fn without_any_server_everything_goes_on() {
-    let Some(w) = World::up("without_any_server_everything_goes_on", 3) else { return };
+fn workloads_and_services_keep_running_while_all_servers_are_down() {
+    let Some(w) = World::up("workloads_and_services_keep_running_while_all_servers_are_down", 3)
+    else {
+        return;
+    };
     w.servers(3, CALM);
     w.agents(&[2, 3]);
     let (web, svc) = (deployment("web", 2, "1"), service("web", 30080));

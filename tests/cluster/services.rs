@@ -13,8 +13,8 @@ const VIP: &str = "10.96.0.20";
 const NODES: [u8; 3] = [1, 2, 3];
 
 #[test]
-fn services_answer_from_everywhere() {
-    let test = "services_answer_from_everywhere";
+fn services_are_reachable_from_everywhere() {
+    let test = "services_are_reachable_from_everywhere";
     let Some(w) = World::up(test, 3) else { return };
     matrix(&w);
     isolation(&w);
@@ -42,8 +42,8 @@ fn isolation(w: &World) {
 /// The same test with dockerd as a distribution installs it: docker0, its own iptables rules,
 /// FORWARD policy DROP, no hairpin.
 #[test]
-fn services_answer_beside_a_docker_that_nobody_configured() {
-    let test = "services_answer_beside_a_docker_that_nobody_configured";
+fn services_work_with_a_default_docker_configuration() {
+    let test = "services_work_with_a_default_docker_configuration";
     let before = |w: &World| {
         let nodes = w.path("nodes");
         std::fs::create_dir_all(&nodes).unwrap();
@@ -147,8 +147,8 @@ fn matrix(w: &World) {
 /// Only ready pods get requests; a Service keeps its address for its whole life; removed iptables
 /// rules are restored.
 #[test]
-fn services_follow_readiness_and_outlive_everything() {
-    let test = "services_follow_readiness_and_outlive_everything";
+fn services_track_readiness_and_survive_rule_flushes_and_restarts() {
+    let test = "services_track_readiness_and_survive_rule_flushes_and_restarts";
     let Some(w) = World::up(test, 2) else { return };
     w.servers(1, CALM);
     w.agents(&[1, 2]);
@@ -265,8 +265,8 @@ fn load_balancers_answer_at_the_nodes() {
 
 /// When the node with an address of the pool is gone, another node takes the address over.
 #[test]
-fn an_address_of_the_pool_moves_when_its_node_is_gone() {
-    let test = "an_address_of_the_pool_moves_when_its_node_is_gone";
+fn load_balancer_ip_fails_over_when_its_node_is_lost() {
+    let test = "load_balancer_ip_fails_over_when_its_node_is_lost";
     let Some(w) = World::up(test, 3) else { return };
     let address = World::address(200);
     let pool = format!("loadBalancer: {{pool: [{address}]}}\n");
@@ -294,8 +294,8 @@ fn an_address_of_the_pool_moves_when_its_node_is_gone() {
 
 /// With the older variant of iptables, all programs of a machine share one lock.
 #[test]
-fn services_answer_while_another_program_holds_the_lock_of_iptables() {
-    let test = "services_answer_while_another_program_holds_the_lock_of_iptables";
+fn services_work_while_another_process_holds_the_iptables_lock() {
+    let test = "services_work_while_another_process_holds_the_iptables_lock";
     let Some(w) = World::up(test, 1) else { return };
     if !w.inside(1, &["iptables-legacy", "-t", "raw", "-S"]).output().unwrap().status.success() {
         return testutil::skip(test, testutil::Missing::Setup, "needs iptables-legacy");

@@ -27,8 +27,8 @@ fn ready(w: &World, status: &str, reason: &str) {
 }
 
 #[test]
-fn a_remote_that_is_down_or_rewritten_holds_nothing_up() {
-    let test = "a_remote_that_is_down_or_rewritten_holds_nothing_up";
+fn remote_outage_or_force_push_does_not_block_rollouts() {
+    let test = "remote_outage_or_force_push_does_not_block_rollouts";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, &format!("{CALM}source: {{intervalSeconds: 1}}\n"));
     w.agents(&[1]);
@@ -77,8 +77,8 @@ fn a_remote_that_is_down_or_rewritten_holds_nothing_up() {
 }
 
 #[test]
-fn the_status_branch_and_the_log_of_a_server_begin_again_at_their_bounds() {
-    let test = "the_status_branch_and_the_log_of_a_server_begin_again_at_their_bounds";
+fn status_branch_and_server_log_rotate_at_their_limits() {
+    let test = "status_branch_and_server_log_rotate_at_their_limits";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, &format!("{CALM}source: {{statusCommitsMax: 2}}\n"));
     let mut commits = Vec::new();
@@ -105,8 +105,8 @@ fn the_status_branch_and_the_log_of_a_server_begin_again_at_their_bounds() {
 }
 
 #[test]
-fn a_rollout_that_fails_is_taken_back_by_the_cluster_itself() {
-    let test = "a_rollout_that_fails_is_taken_back_by_the_cluster_itself";
+fn failed_rollout_is_reverted_automatically() {
+    let test = "failed_rollout_is_reverted_automatically";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, CALM);
     w.agents(&[1]);
@@ -159,7 +159,7 @@ impl Drop for Daemon {
 const SERVE: &str = "MAINSTAY_TEST_SERVE_GIT";
 
 #[test]
-fn commits_come_over_http_at_once_by_a_signed_hook() {
+fn signed_webhook_triggers_an_immediate_fetch_over_http() {
     let test = &testutil::test_name();
     if let Ok(port_file) = std::env::var(SERVE) {
         return serve_git(Path::new(&port_file));

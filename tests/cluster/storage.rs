@@ -18,8 +18,8 @@ fn readyz(w: &World, node: u8) -> (u16, String) {
 }
 
 #[test]
-fn a_full_disk_stops_one_server_from_writing_and_no_other() {
-    let test = "a_full_disk_stops_one_server_from_writing_and_no_other";
+fn full_disk_on_a_follower_affects_only_that_server() {
+    let test = "full_disk_on_a_follower_affects_only_that_server";
     let Some(w) = World::up_with(test, 3, |w| w.small_disk(&w.server_dir(3), 48)) else { return };
     w.servers(3, CALM);
     let first = w.push(&[("ns.yaml", NAMESPACE)], "one");
@@ -55,8 +55,8 @@ fn a_full_disk_stops_one_server_from_writing_and_no_other() {
 
 /// What must not happen: one full disk ends all writes because it is the leader's.
 #[test]
-fn a_leader_whose_disk_is_full_lets_another_lead() {
-    let test = "a_leader_whose_disk_is_full_lets_another_lead";
+fn leader_with_a_full_disk_transfers_leadership() {
+    let test = "leader_with_a_full_disk_transfers_leadership";
     let Some(w) = World::up_with(test, 3, |w| w.small_disk(&w.server_dir(1), 48)) else { return };
     w.servers(3, CALM);
     let mut last = w.push(&[("ns.yaml", NAMESPACE)], "one");
@@ -98,8 +98,10 @@ const DIRECT: &str = r#"{"apiVersion": "v1", "kind": "Namespace",
 /// What must not happen: a loop that makes objects ends all servers, or a full cluster takes no
 /// deletion.
 #[test]
-fn a_cluster_that_is_full_can_be_emptied() {
-    let Some(w) = World::up("a_cluster_that_is_full_can_be_emptied", 1) else { return };
+fn cluster_over_its_storage_quota_still_accepts_deletions() {
+    let Some(w) = World::up("cluster_over_its_storage_quota_still_accepts_deletions", 1) else {
+        return;
+    };
     w.servers(1, "raft: {stateMebibytesMax: 1}\n");
     let first = w.push(&[("ns.yaml", DIRECT)], "one");
     w.healthy(1, &first);
@@ -170,8 +172,8 @@ fn flip(w: &World, node: u8) {
 }
 
 #[test]
-fn a_damaged_log_is_healed_by_the_others() {
-    let Some(w) = World::up("a_damaged_log_is_healed_by_the_others", 3) else { return };
+fn corrupt_raft_log_is_repaired_from_peers() {
+    let Some(w) = World::up("corrupt_raft_log_is_repaired_from_peers", 3) else { return };
     w.servers(3, CALM);
     let mut last = w.push(&[("ns.yaml", NAMESPACE)], "one");
     for n in 0..5 {
@@ -205,8 +207,9 @@ fn a_damaged_log_is_healed_by_the_others() {
 }
 
 #[test]
-fn a_single_server_with_a_damaged_log_says_what_to_do() {
-    let Some(w) = World::up("a_single_server_with_a_damaged_log_says_what_to_do", 1) else {
+fn single_server_with_a_corrupt_log_exits_with_recovery_instructions() {
+    let Some(w) = World::up("single_server_with_a_corrupt_log_exits_with_recovery_instructions", 1)
+    else {
         return;
     };
     w.servers(1, CALM);

@@ -150,8 +150,8 @@ fn own_clocks(w: &World) {
 /// What must not happen: a write is lost or counts twice, a client reads an older state than
 /// before, a watch leaves a change out, a container restarts, or a server does not recover.
 #[test]
-fn clients_hear_one_history_whatever_happens_to_a_server() {
-    let test = "clients_hear_one_history_whatever_happens_to_a_server";
+fn clients_see_a_consistent_history_under_server_faults() {
+    let test = "clients_see_a_consistent_history_under_server_faults";
     let disks = |w: &World| SERVERS.map(|node| w.small_disk(&w.server_dir(node), DISK_MEGABYTES));
     let Some(w) = World::up_with(test, 3, |w| _ = disks(w)) else { return };
     let time = env::var("MAINSTAY_TORTURE").unwrap_or_else(|_| "0s".to_owned());

@@ -38,8 +38,8 @@ fn shop(version: &str) -> Value {
 }
 
 #[test]
-fn data_stay_with_their_claim_until_its_deletion_is_approved() {
-    let test = "data_stay_with_their_claim_until_its_deletion_is_approved";
+fn pvc_data_is_retained_until_deletion_is_approved() {
+    let test = "pvc_data_is_retained_until_deletion_is_approved";
     let Some(w) = World::up(test, 1) else { return };
     w.servers(1, CALM);
     w.agents(&[1]);

@@ -50,8 +50,8 @@ fn file(w: &World, pod: &Pod, path: &str) -> Option<String> {
 }
 
 #[test]
-fn pods_are_given_what_they_ask_for() {
-    let test = "pods_are_given_what_they_ask_for";
+fn pods_get_the_env_volumes_resources_and_probes_of_their_spec() {
+    let test = "pods_get_the_env_volumes_resources_and_probes_of_their_spec";
     let Some(w) = World::up(test, 1) else { return };
     begin(&w, &[1]);
     let host = w.path("shared");
@@ -177,8 +177,8 @@ fn pods_are_given_what_they_ask_for() {
 
 /// Values that are sealed in Git are plain in the pods that use them, and in no file of the server.
 #[test]
-fn sealed_values_reach_the_pods_that_use_them() {
-    let test = "sealed_values_reach_the_pods_that_use_them";
+fn sops_secrets_are_decrypted_for_pods_and_never_stored_in_plaintext() {
+    let test = "sops_secrets_are_decrypted_for_pods_and_never_stored_in_plaintext";
     let Some(w) = World::up(test, 1) else { return };
     let (key, recipient) = mainstay::sops::generate("2026-11-26T02:45:36Z");
     std::fs::write(w.path("age.key"), key).unwrap();
@@ -239,8 +239,8 @@ fn sealed_values_reach_the_pods_that_use_them() {
 /// A workload that does not run has a reason in the note, in `why` and in the events. A revert
 /// removes the workload.
 #[test]
-fn what_does_not_run_says_why() {
-    let test = "what_does_not_run_says_why";
+fn failing_workloads_report_the_reason_in_notes_why_and_events() {
+    let test = "failing_workloads_report_the_reason_in_notes_why_and_events";
     let Some(w) = World::up(test, 2) else { return };
     // Without automatic reverts, so that the test can look at the failure.
     begin_with(&w, &[1, 2], &format!("{CALM}source: {{onFailure: ignore}}\n"));
@@ -314,8 +314,8 @@ fn follow(w: &World, object: &str) -> Child {
 
 /// Versions replace each other by the Deployment's strategy, and pods get their grace period.
 #[test]
-fn versions_follow_each_other_as_asked() {
-    let test = "versions_follow_each_other_as_asked";
+fn rollouts_honor_strategy_grace_period_pause_and_min_ready_seconds() {
+    let test = "rollouts_honor_strategy_grace_period_pause_and_min_ready_seconds";
     let Some(w) = World::up(test, 1) else { return };
     begin(&w, &[1]);
     let version = |seconds: &str, grace: u32, version: &str| {

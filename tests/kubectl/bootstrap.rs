@@ -40,8 +40,8 @@ impl Drop for Stops<'_> {
 /// What must not happen: a first commit in a repository that has commits already, a second cluster
 /// in one folder, or a cluster of a repository that cannot be reached.
 #[test]
-fn a_repository_becomes_a_cluster_that_follows_it_by_one_command() {
-    let name = "a_repository_becomes_a_cluster_that_follows_it_by_one_command";
+fn bootstrap_creates_a_cluster_that_syncs_the_repository() {
+    let name = "bootstrap_creates_a_cluster_that_syncs_the_repository";
     if kubectls(name).is_empty() {
         return;
     }
@@ -104,8 +104,8 @@ fn a_repository_becomes_a_cluster_that_follows_it_by_one_command() {
 
 /// Without the two keys that ssh needs, bootstrap names them and creates nothing.
 #[test]
-fn a_repository_behind_ssh_asks_for_the_keys_it_needs_and_then_begins() {
-    let name = "a_repository_behind_ssh_asks_for_the_keys_it_needs_and_then_begins";
+fn bootstrap_over_ssh_reports_missing_keys_then_succeeds() {
+    let name = "bootstrap_over_ssh_reports_missing_keys_then_succeeds";
     if kubectls(name).is_empty() {
         return;
     }

@@ -36,8 +36,8 @@ fn notes(world: &World) -> String {
 /// What must not happen: a plan that shows a secret, that undoes newer commits of the main branch,
 /// or that is written again without a change.
 #[test]
-fn every_branch_gets_a_note_of_what_it_would_change() {
-    let name = "every_branch_gets_a_note_of_what_it_would_change";
+fn every_branch_gets_a_git_note_with_its_plan() {
+    let name = "every_branch_gets_a_git_note_with_its_plan";
     if kubectls(name).is_empty() {
         return;
     }

@@ -9,8 +9,8 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use super::world::{World, kubectls};
 
 #[test]
-fn a_certificate_that_was_approved_is_signed_and_lets_its_holder_in() {
-    let test = "a_certificate_that_was_approved_is_signed_and_lets_its_holder_in";
+fn approved_csr_is_signed_and_authenticates_its_user() {
+    let test = "approved_csr_is_signed_and_authenticates_its_user";
     if kubectls(test).is_empty() {
         return;
     }

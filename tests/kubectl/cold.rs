@@ -13,8 +13,8 @@ const AGGREGATED: (u32, u32) = (1, 27);
 const REQUESTS_MAX: u64 = 5;
 
 #[test]
-fn a_cold_kubectl_needs_few_requests() {
-    let test = "a_cold_kubectl_needs_few_requests";
+fn kubectl_with_an_empty_discovery_cache_needs_few_requests() {
+    let test = "kubectl_with_an_empty_discovery_cache_needs_few_requests";
     let kubectls = kubectls(test);
     if kubectls.is_empty() {
         return;

@@ -108,8 +108,8 @@ pub(crate) fn typed(
 }
 
 #[test]
-fn each_verb_makes_one_commit_with_the_lines_it_means() {
-    let name = "each_verb_makes_one_commit_with_the_lines_it_means";
+fn each_kubectl_command_makes_one_commit_with_the_expected_diff() {
+    let name = "each_kubectl_command_makes_one_commit_with_the_expected_diff";
     let Some(kubectl) = kubectls(name).into_iter().next() else { return };
     let world = shop();
     let files = tempfile::tempdir().unwrap();
@@ -154,8 +154,8 @@ fn each_verb_makes_one_commit_with_the_lines_it_means() {
 
 /// What must not happen: a server that accepts a write and then does not show it.
 #[test]
-fn a_write_through_any_server_is_a_commit_and_is_read_there() {
-    let name = "a_write_through_any_server_is_a_commit_and_is_read_there";
+fn write_through_any_server_is_committed_and_readable_there() {
+    let name = "write_through_any_server_is_committed_and_readable_there";
     if kubectls(name).is_empty() {
         return;
     }
@@ -179,8 +179,8 @@ fn a_write_through_any_server_is_a_commit_and_is_read_there() {
 
 /// What must not happen: a write or a push that is lost because both happen at the same time.
 #[test]
-fn ten_writers_and_somebody_who_pushes_lose_nothing() {
-    let name = "ten_writers_and_somebody_who_pushes_lose_nothing";
+fn concurrent_api_writes_and_git_pushes_lose_no_updates() {
+    let name = "concurrent_api_writes_and_git_pushes_lose_no_updates";
     if kubectls(name).is_empty() {
         return;
     }
@@ -236,8 +236,8 @@ fn ten_writers_and_somebody_who_pushes_lose_nothing() {
 
 /// What must not happen: a change in the cluster whose commit the remote refused.
 #[test]
-fn a_remote_that_does_not_take_the_commit_is_told_of_and_nothing_changes() {
-    let name = "a_remote_that_does_not_take_the_commit_is_told_of_and_nothing_changes";
+fn write_fails_without_effect_when_the_push_fails() {
+    let name = "write_fails_without_effect_when_the_push_fails";
     if kubectls(name).is_empty() {
         return;
     }
@@ -285,8 +285,8 @@ spec:
 /// `kubectl wait` works for commits. What must not happen: a commit that does not run yet counts as
 /// ready, or a workload starts before the workload that it depends on.
 #[test]
-fn kubectl_waits_for_a_commit_and_a_workload_for_another() {
-    let name = "kubectl_waits_for_a_commit_and_a_workload_for_another";
+fn kubectl_wait_works_for_commits_and_workloads_wait_for_dependencies() {
+    let name = "kubectl_wait_works_for_commits_and_workloads_wait_for_dependencies";
     if kubectls(name).is_empty() {
         return;
     }
@@ -332,8 +332,8 @@ spec:
 /// must not happen: a Job with another template that passes as a run of the CronJob in a namespace
 /// that refuses writes.
 #[test]
-fn a_run_of_a_cron_job_by_hand_is_no_commit_and_nothing_else_passes_as_one() {
-    let name = "a_run_of_a_cron_job_by_hand_is_no_commit_and_nothing_else_passes_as_one";
+fn manual_cron_job_run_skips_git_only_if_it_matches_the_template() {
+    let name = "manual_cron_job_run_skips_git_only_if_it_matches_the_template";
     if kubectls(name).is_empty() {
         return;
     }

@@ -12,8 +12,8 @@ spec:
 ";
 
 #[test]
-fn what_is_deleted_behind_git_comes_back_and_is_noted() {
-    let test = "what_is_deleted_behind_git_comes_back_and_is_noted";
+fn object_deleted_outside_git_is_recreated_and_reported_as_drift() {
+    let test = "object_deleted_outside_git_is_recreated_and_reported_as_drift";
     if kubectls(test).is_empty() {
         return;
     }

@@ -54,8 +54,8 @@ impl Hand<'_> {
 }
 
 #[test]
-fn every_kubectl_creates_reads_changes_and_deletes() {
-    let all = kubectls("every_kubectl_creates_reads_changes_and_deletes");
+fn crud_works_with_every_kubectl_version() {
+    let all = kubectls("crud_works_with_every_kubectl_version");
     if all.is_empty() {
         return;
     }

@@ -24,8 +24,8 @@ fn patch(world: &World, name: &str, finalizers: &str) -> Result<String, String> 
 /// What must not happen: a cleanup that is skipped, a cleanup that is requested without end, or a
 /// commit for a field that an operator writes.
 #[test]
-fn an_operator_puts_its_finalizer_cleans_up_and_takes_it_away() {
-    if kubectls("an_operator_puts_its_finalizer_cleans_up_and_takes_it_away").is_empty() {
+fn operator_adds_and_removes_its_finalizer_without_commits() {
+    if kubectls("operator_adds_and_removes_its_finalizer_without_commits").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -59,8 +59,8 @@ fn an_operator_puts_its_finalizer_cleans_up_and_takes_it_away() {
 
 /// What must not happen: an object that cannot be deleted because its file names a finalizer.
 #[test]
-fn a_finalizer_in_a_file_counts_once() {
-    if kubectls("a_finalizer_in_a_file_counts_once").is_empty() {
+fn finalizer_in_a_manifest_is_not_reapplied_after_removal() {
+    if kubectls("finalizer_in_a_manifest_is_not_reapplied_after_removal").is_empty() {
         return;
     }
     let world = World::up(1);

@@ -17,8 +17,8 @@ fn map(name: &str) -> String {
 /// What must not happen: a change that gets in, by push or by kubectl; a freeze that cannot be
 /// ended because a commit waits for its end; a freeze that outlives its time.
 #[test]
-fn a_freeze_is_begun_met_and_ended() {
-    let name = "a_freeze_is_begun_met_and_ended";
+fn freeze_blocks_changes_until_thawed_or_expired() {
+    let name = "freeze_blocks_changes_until_thawed_or_expired";
     if kubectls(name).is_empty() {
         return;
     }
@@ -79,8 +79,8 @@ fn a_freeze_is_begun_met_and_ended() {
 /// alone. What must not happen: a commit that runs during the freeze, or that still waits after the
 /// freeze.
 #[test]
-fn a_freeze_of_the_cluster_holds_a_teams_commit() {
-    if kubectls("a_freeze_of_the_cluster_holds_a_teams_commit").is_empty() {
+fn cluster_freeze_blocks_commits_of_a_team_source() {
+    if kubectls("cluster_freeze_blocks_commits_of_a_team_source").is_empty() {
         return;
     }
     let world = World::up(1);

@@ -128,8 +128,8 @@ fn kubeconfig(dir: &Path, server: &Server, token: &str) -> std::path::PathBuf {
 
 /// Must not happen: an ID token for another program counts, or one that is good does not.
 #[test]
-fn people_log_in_with_tokens_of_an_identity_provider() {
-    let kubectls = kubectls("people_log_in_with_tokens_of_an_identity_provider");
+fn users_authenticate_with_oidc_tokens() {
+    let kubectls = kubectls("users_authenticate_with_oidc_tokens");
     let Some(kubectl) = kubectls.first() else { return };
     let provider = Provider::up();
     let authentication = json!({ "jwt": [{
@@ -191,7 +191,7 @@ fn people_log_in_with_tokens_of_an_identity_provider() {
 }
 
 #[test]
-fn a_mistake_in_the_configuration_names_its_field() {
+fn invalid_authentication_config_error_names_the_field() {
     let dir = tempfile::tempdir().unwrap();
     let (folder, file) = (dir.path().join("s"), dir.path().join("server.yaml"));
     let source = dir.path().join("repo.git");

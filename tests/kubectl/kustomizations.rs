@@ -41,8 +41,8 @@ configMapGenerator:
 
 /// What must not happen: a repository that refuses writes because a kustomization lists its files.
 #[test]
-fn each_verb_works_below_a_kustomization() {
-    let name = "each_verb_works_below_a_kustomization";
+fn kubectl_writes_work_on_objects_of_a_kustomization() {
+    let name = "kubectl_writes_work_on_objects_of_a_kustomization";
     let Some(kubectl) = kubectls(name).into_iter().next() else { return };
     let world = World::up(1);
     world.pushes("web.yaml", WEB);
@@ -87,8 +87,8 @@ fn each_verb_works_below_a_kustomization() {
 /// What must not happen: a cluster whose first commit has to be a push, or whose last object cannot
 /// be deleted by name.
 #[test]
-fn the_first_write_makes_the_first_commit_and_the_last_object_may_go() {
-    let name = "the_first_write_makes_the_first_commit_and_the_last_object_may_go";
+fn first_write_creates_the_initial_commit_and_the_last_object_can_be_deleted() {
+    let name = "first_write_creates_the_initial_commit_and_the_last_object_can_be_deleted";
     if kubectls(name).is_empty() {
         return;
     }

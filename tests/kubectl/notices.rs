@@ -128,8 +128,8 @@ fn deliveries(fake: &Fake) -> BTreeSet<String> {
 /// What must not happen: a state that a host does not know; a notice that is lost because a host
 /// was down or a leader died; a token in a log.
 #[test]
-fn hosts_and_chats_hear_what_became_of_a_commit() {
-    let name = "hosts_and_chats_hear_what_became_of_a_commit";
+fn git_hosts_and_chats_are_notified_of_commit_status() {
+    let name = "git_hosts_and_chats_are_notified_of_commit_status";
     if kubectls(name).is_empty() {
         return;
     }

@@ -18,8 +18,8 @@ const ALSO_KEPT: &str = "kustomize.toolkit.fluxcd.io/prune: disabled";
 /// What must not happen: an object that is deleted although its annotation keeps it, or an object
 /// that Git creates only once and later overwrites.
 #[test]
-fn objects_that_stay_and_objects_that_are_made_once() {
-    let name = "objects_that_stay_and_objects_that_are_made_once";
+fn prune_disabled_and_create_only_annotations_are_honored() {
+    let name = "prune_disabled_and_create_only_annotations_are_honored";
     if kubectls(name).is_empty() {
         return;
     }

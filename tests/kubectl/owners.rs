@@ -11,8 +11,8 @@ fn map(name: &str, metadata: &str) -> String {
 
 /// What must not happen: a child that loses the reference to its owner, or that outlives its owner.
 #[test]
-fn children_of_an_operator_are_no_commits_and_go_with_their_owner() {
-    if kubectls("children_of_an_operator_are_no_commits_and_go_with_their_owner").is_empty() {
+fn owned_objects_are_not_committed_and_are_garbage_collected() {
+    if kubectls("owned_objects_are_not_committed_and_are_garbage_collected").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -50,8 +50,8 @@ fn children_of_an_operator_are_no_commits_and_go_with_their_owner() {
 
 /// What must not happen: a commit each second, for as long as a program holds a leader lock.
 #[test]
-fn locks_and_releases_are_no_commits() {
-    if kubectls("locks_and_releases_are_no_commits").is_empty() {
+fn leader_election_locks_and_helm_releases_are_not_committed() {
+    if kubectls("leader_election_locks_and_helm_releases_are_not_committed").is_empty() {
         return;
     }
     let world = World::up(1);

@@ -45,8 +45,8 @@ fn map(name: &str) -> String {
 /// output of git; a push that is refused because the cluster is down; a commit of mainstay that its
 /// own hook refuses.
 #[test]
-fn a_push_that_would_be_refused_is_refused_with_its_lines() {
-    let name = "a_push_that_would_be_refused_is_refused_with_its_lines";
+fn pre_receive_hook_rejects_invalid_pushes_with_file_and_line() {
+    let name = "pre_receive_hook_rejects_invalid_pushes_with_file_and_line";
     if kubectls(name).is_empty() {
         return;
     }

@@ -80,9 +80,8 @@ impl World {
 const IMAGE: &str = ".spec.template.spec.containers[0].image";
 
 #[test]
-fn a_rollback_shows_its_target_first_and_says_when_there_is_nothing_to_do() {
-    if kubectls("a_rollback_shows_its_target_first_and_says_when_there_is_nothing_to_do").is_empty()
-    {
+fn rollback_previews_its_target_and_reports_a_no_op() {
+    if kubectls("rollback_previews_its_target_and_reports_a_no_op").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -134,8 +133,8 @@ fn the_preview_of_a_rollback_warns_of_its_risks() {
 }
 
 #[test]
-fn a_failed_rollout_loses_only_its_own_changes_and_no_claim() {
-    if kubectls("a_failed_rollout_loses_only_its_own_changes_and_no_claim").is_empty() {
+fn auto_revert_undoes_only_the_failed_changes_and_retains_pvcs() {
+    if kubectls("auto_revert_undoes_only_the_failed_changes_and_retains_pvcs").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -172,8 +171,8 @@ fn a_failed_rollout_loses_only_its_own_changes_and_no_claim() {
 }
 
 #[test]
-fn operations_without_the_git_host_are_pushed_by_the_next_leader() {
-    if kubectls("operations_without_the_git_host_are_pushed_by_the_next_leader").is_empty() {
+fn writes_during_a_git_outage_are_pushed_by_the_next_leader() {
+    if kubectls("writes_during_a_git_outage_are_pushed_by_the_next_leader").is_empty() {
         return;
     }
     let world = World::up(3);
@@ -210,8 +209,8 @@ fn operations_without_the_git_host_are_pushed_by_the_next_leader() {
 }
 
 #[test]
-fn git_wins_over_an_unpushed_write_and_an_event_says_so() {
-    if kubectls("git_wins_over_an_unpushed_write_and_an_event_says_so").is_empty() {
+fn git_overrides_a_conflicting_unpushed_write_and_emits_an_event() {
+    if kubectls("git_overrides_a_conflicting_unpushed_write_and_emits_an_event").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -236,8 +235,8 @@ fn git_wins_over_an_unpushed_write_and_an_event_says_so() {
 }
 
 #[test]
-fn a_hook_that_is_written_through_the_api_holds_only_its_namespace() {
-    if kubectls("a_hook_that_is_written_through_the_api_holds_only_its_namespace").is_empty() {
+fn hook_created_through_the_api_blocks_only_its_namespace() {
+    if kubectls("hook_created_through_the_api_blocks_only_its_namespace").is_empty() {
         return;
     }
     let world = World::up(1);

@@ -49,8 +49,8 @@ spec:
 /// What must not happen: a version that `undo` does not find, or that `undo` restores without a
 /// commit.
 #[test]
-fn versions_of_sets_are_seen_and_taken_back_by_commits() {
-    let name = "versions_of_sets_are_seen_and_taken_back_by_commits";
+fn rollout_history_and_undo_use_controller_revisions_and_commits() {
+    let name = "rollout_history_and_undo_use_controller_revisions_and_commits";
     let Some(kubectl) = kubectls(name).into_iter().next() else { return };
     let world = World::up(1);
     world.pushes("sets.yaml", SETS);

@@ -15,8 +15,8 @@ spec:
 
 /// What must not happen: a deleted Pod whose command runs once more.
 #[test]
-fn a_pod_that_was_made_by_hand_stays_away_when_it_is_deleted() {
-    if kubectls("a_pod_that_was_made_by_hand_stays_away_when_it_is_deleted").is_empty() {
+fn manually_created_pod_is_not_recreated_after_deletion() {
+    if kubectls("manually_created_pod_is_not_recreated_after_deletion").is_empty() {
         return;
     }
     let world = World::up(1);

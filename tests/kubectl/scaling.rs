@@ -30,8 +30,8 @@ const SCALER: &str = "--as=system:serviceaccount:shop:scaler";
 /// What must not happen: a commit of a program every few seconds, or a push that undoes the
 /// scaling.
 #[test]
-fn autoscalers_scale_what_git_leaves_open() {
-    if kubectls("autoscalers_scale_what_git_leaves_open").is_empty() {
+fn autoscaling_needs_no_commit_when_git_omits_replicas() {
+    if kubectls("autoscaling_needs_no_commit_when_git_omits_replicas").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -76,8 +76,8 @@ fn autoscalers_scale_what_git_leaves_open() {
 /// What must not happen: a commit that halves the pods of a workload that an autoscaler has scaled,
 /// because the file still has the first number.
 #[test]
-fn commits_leave_the_number_to_an_autoscaler() {
-    if kubectls("commits_leave_the_number_to_an_autoscaler").is_empty() {
+fn commits_do_not_override_replicas_managed_by_an_hpa() {
+    if kubectls("commits_do_not_override_replicas_managed_by_an_hpa").is_empty() {
         return;
     }
     let world = World::up(1);

@@ -251,26 +251,26 @@ fn check_with(name: &str, version: &str, kubectl: &Path) -> Vec<String> {
 }
 
 #[test]
-fn objects() {
+fn kubectl_script_for_objects() {
     check("objects.txt");
 }
 
 #[test]
-fn workloads() {
+fn kubectl_script_for_workloads() {
     check("workloads.txt");
 }
 
 #[test]
-fn jobs() {
+fn kubectl_script_for_jobs() {
     check("jobs.txt");
 }
 
 #[test]
-fn cluster() {
+fn kubectl_script_for_the_cluster() {
     check("cluster.txt");
 }
 
 #[test]
-fn kinds_that_users_add() {
+fn kubectl_script_for_custom_resources() {
     check("custom.txt");
 }

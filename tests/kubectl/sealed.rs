@@ -135,8 +135,8 @@ fn has(bytes: &[u8], needles: &[String]) -> bool {
 }
 
 #[test]
-fn what_is_sealed_is_shown_to_who_may_read_it_and_written_nowhere() {
-    let test = "what_is_sealed_is_shown_to_who_may_read_it_and_written_nowhere";
+fn sops_secret_is_readable_only_with_permission_and_never_stored_in_plaintext() {
+    let test = "sops_secret_is_readable_only_with_permission_and_never_stored_in_plaintext";
     if kubectls(test).is_empty() {
         return;
     }
@@ -207,8 +207,8 @@ fn what_is_sealed_is_shown_to_who_may_read_it_and_written_nowhere() {
 }
 
 #[test]
-fn a_seal_is_neither_broken_nor_brought_along() {
-    let test = "a_seal_is_neither_broken_nor_brought_along";
+fn sops_secret_stays_encrypted_and_cannot_be_copied_under_another_name() {
+    let test = "sops_secret_stays_encrypted_and_cannot_be_copied_under_another_name";
     if kubectls(test).is_empty() {
         return;
     }

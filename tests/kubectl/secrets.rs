@@ -11,8 +11,8 @@ const PLACE: &str = "HEAD:default/secret-db.yaml";
 
 /// What must not happen: a readable password in Git, or a password that is lost on the way.
 #[test]
-fn a_secret_is_sealed_when_it_is_made_and_whenever_it_is_changed() {
-    if kubectls("a_secret_is_sealed_when_it_is_made_and_whenever_it_is_changed").is_empty() {
+fn secret_is_encrypted_in_git_on_create_and_update() {
+    if kubectls("secret_is_encrypted_in_git_on_create_and_update").is_empty() {
         return;
     }
     let sealed = Sealed::up(2);
@@ -73,8 +73,8 @@ fn a_secret_is_sealed_when_it_is_made_and_whenever_it_is_changed() {
 
 /// A new cluster creates its own key, and every server gets the key.
 #[test]
-fn a_new_cluster_seals_and_all_its_servers_open() {
-    if kubectls("a_new_cluster_seals_and_all_its_servers_open").is_empty() {
+fn new_cluster_encrypts_secrets_and_every_server_decrypts_them() {
+    if kubectls("new_cluster_encrypts_secrets_and_every_server_decrypts_them").is_empty() {
         return;
     }
     let world = World::up(2);
@@ -90,8 +90,8 @@ fn a_new_cluster_seals_and_all_its_servers_open() {
 
 /// What must not happen: a refusal without a solution, in an old cluster that has no key yet.
 #[test]
-fn without_a_key_a_secret_is_refused_with_the_way_to_make_one() {
-    if kubectls("without_a_key_a_secret_is_refused_with_the_way_to_make_one").is_empty() {
+fn secret_without_an_age_key_is_rejected_with_a_keygen_hint() {
+    if kubectls("secret_without_an_age_key_is_rejected_with_a_keygen_hint").is_empty() {
         return;
     }
     let world = World::up(1);

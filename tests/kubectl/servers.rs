@@ -10,8 +10,8 @@ fn map(name: &str) -> String {
 }
 
 #[test]
-fn a_write_through_any_server_is_read_on_every_other_at_once() {
-    let test = "a_write_through_any_server_is_read_on_every_other_at_once";
+fn write_through_any_server_is_immediately_visible_on_all_others() {
+    let test = "write_through_any_server_is_immediately_visible_on_all_others";
     if kubectls(test).is_empty() {
         return;
     }
@@ -54,8 +54,8 @@ fn a_write_through_any_server_is_read_on_every_other_at_once() {
 
 /// A leader that stops passes the lead to another server first: no election timeout is needed.
 #[test]
-fn a_leader_that_stops_hands_the_lead_over() {
-    if kubectls("a_leader_that_stops_hands_the_lead_over").is_empty() {
+fn stopping_leader_transfers_leadership() {
+    if kubectls("stopping_leader_transfers_leadership").is_empty() {
         return;
     }
     let world = World::up(3);

@@ -8,8 +8,8 @@ fn settings(data: &str) -> String {
 
 /// What must not happen: a conflict of a manager with itself, or a conflict that is not reported.
 #[test]
-fn a_manager_applies_again_and_again_and_conflicts_with_others_alone() {
-    if kubectls("a_manager_applies_again_and_again_and_conflicts_with_others_alone").is_empty() {
+fn server_side_apply_conflicts_only_with_other_field_managers() {
+    if kubectls("server_side_apply_conflicts_only_with_other_field_managers").is_empty() {
         return;
     }
     let world = World::up(1);
@@ -48,8 +48,8 @@ fn a_manager_applies_again_and_again_and_conflicts_with_others_alone() {
 
 /// What must not happen: a Deployment that begins at another generation than it would without Git.
 #[test]
-fn what_is_applied_begins_at_its_first_generation() {
-    if kubectls("what_is_applied_begins_at_its_first_generation").is_empty() {
+fn applied_object_starts_at_generation_one() {
+    if kubectls("applied_object_starts_at_generation_one").is_empty() {
         return;
     }
     let world = World::up(1);

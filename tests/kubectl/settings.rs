@@ -20,8 +20,8 @@ fn address(world: &World, at: usize, name: &str) -> String {
 }
 
 #[test]
-fn settings_of_one_server_apply_to_all_and_outlast_it() {
-    if kubectls("settings_of_one_server_apply_to_all_and_outlast_it").is_empty() {
+fn settings_from_one_server_apply_cluster_wide_and_survive_its_loss() {
+    if kubectls("settings_from_one_server_apply_cluster_wide_and_survive_its_loss").is_empty() {
         return;
     }
     let world = World::up(3);

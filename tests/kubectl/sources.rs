@@ -77,8 +77,8 @@ impl Team {
 }
 
 #[test]
-fn a_team_follows_its_own_repository_in_its_own_namespace() {
-    let test = "a_team_follows_its_own_repository_in_its_own_namespace";
+fn team_source_syncs_its_repository_into_its_namespace_only() {
+    let test = "team_source_syncs_its_repository_into_its_namespace_only";
     if kubectls(test).is_empty() {
         return;
     }
@@ -161,8 +161,8 @@ fn a_team_follows_its_own_repository_in_its_own_namespace() {
 /// Each folder of one repository is a source of its own: a refused folder does not hold up the
 /// others.
 #[test]
-fn folders_of_a_repository_are_taken_each_by_itself() {
-    if kubectls("folders_of_a_repository_are_taken_each_by_itself").is_empty() {
+fn directories_of_one_repository_sync_independently() {
+    if kubectls("directories_of_one_repository_sync_independently").is_empty() {
         return;
     }
     let team = Team::of(World::up(1));
@@ -193,8 +193,8 @@ fn folders_of_a_repository_are_taken_each_by_itself() {
 
 /// A Git host may send its hook to any server; the leader fetches the new commit.
 #[test]
-fn a_hook_that_reaches_any_server_is_heard_by_the_leader() {
-    if kubectls("a_hook_that_reaches_any_server_is_heard_by_the_leader").is_empty() {
+fn webhook_sent_to_any_server_triggers_a_fetch_on_the_leader() {
+    if kubectls("webhook_sent_to_any_server_triggers_a_fetch_on_the_leader").is_empty() {
         return;
     }
     let world = World::up_from(3, "", |dir| {
@@ -267,8 +267,8 @@ impl Team {
 /// What must not happen: a failed rollout of a team that stays, that is reverted twice, or whose
 /// revert changes the objects of others.
 #[test]
-fn what_fails_of_a_team_goes_back_and_is_taken_back_once() {
-    if kubectls("what_fails_of_a_team_goes_back_and_is_taken_back_once").is_empty() {
+fn failed_team_rollout_is_rolled_back_and_reverted_exactly_once() {
+    if kubectls("failed_team_rollout_is_rolled_back_and_reverted_exactly_once").is_empty() {
         return;
     }
     let team = Team::up();
@@ -322,8 +322,10 @@ fn what_fails_of_a_team_goes_back_and_is_taken_back_once() {
 /// The source follows a tag, to which no revert can be pushed: the last good commit stays, the
 /// revert is pushed to a branch of its own, and status and events say so.
 #[test]
-fn a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed() {
-    if kubectls("a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed").is_empty() {
+fn failed_rollout_from_a_tag_is_rolled_back_with_a_revert_on_a_side_branch() {
+    if kubectls("failed_rollout_from_a_tag_is_rolled_back_with_a_revert_on_a_side_branch")
+        .is_empty()
+    {
         return;
     }
     let team = Team::of(World::up(1));
@@ -365,8 +367,8 @@ fn a_team_that_follows_a_tag_is_held_and_has_the_revert_proposed() {
 /// Folders of one repository as sources that depend on each other: of one push, the second folder
 /// is admitted when the first is ready; when the first folder fails, only that folder is reverted.
 #[test]
-fn a_source_is_taken_after_those_it_depends_on() {
-    if kubectls("a_source_is_taken_after_those_it_depends_on").is_empty() {
+fn source_syncs_after_its_dependencies() {
+    if kubectls("source_syncs_after_its_dependencies").is_empty() {
         return;
     }
     let team = Team::of(World::up(1));

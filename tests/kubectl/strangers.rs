@@ -69,8 +69,8 @@ async fn hold(mut stream: TlsStream<TcpStream>, text: Vec<u8>) {
 }
 
 #[test]
-fn strangers_cost_little_and_keep_nobody_out() {
-    if kubectls("strangers_cost_little_and_keep_nobody_out").is_empty() {
+fn unauthenticated_connections_use_little_memory_and_do_not_block_users() {
+    if kubectls("unauthenticated_connections_use_little_memory_and_do_not_block_users").is_empty() {
         return;
     }
     let world = World::up(1);

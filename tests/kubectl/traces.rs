@@ -123,8 +123,8 @@ fn kubectl(kubectl: &Path, proxy: &Proxy, dir: &Path, args: &str) -> Vec<Seen> {
 }
 
 #[test]
-fn every_kubectl_sends_what_is_written_down() {
-    let test = "every_kubectl_sends_what_is_written_down";
+fn requests_of_each_kubectl_version_match_the_recorded_traces() {
+    let test = "requests_of_each_kubectl_version_match_the_recorded_traces";
     let all: Vec<_> = kubectls(test).into_iter().map(|found| (version(&found), found)).collect();
     for recorded in RECORDED {
         let Some((_, found)) = all.iter().find(|(version, _)| version == recorded) else {

@@ -86,8 +86,8 @@ impl Signed {
 }
 
 #[test]
-fn only_signed_commits_that_follow_what_runs_are_taken() {
-    let test = "only_signed_commits_that_follow_what_runs_are_taken";
+fn only_signed_descendants_of_the_running_commit_are_admitted() {
+    let test = "only_signed_descendants_of_the_running_commit_are_admitted";
     if kubectls(test).is_empty() {
         return;
     }
@@ -116,8 +116,8 @@ fn only_signed_commits_that_follow_what_runs_are_taken() {
 }
 
 #[test]
-fn a_change_needs_two_persons_where_that_is_asked_for() {
-    let test = "a_change_needs_two_persons_where_that_is_asked_for";
+fn required_approval_needs_a_second_signer() {
+    let test = "required_approval_needs_a_second_signer";
     if kubectls(test).is_empty() {
         return;
     }

@@ -65,8 +65,8 @@ impl Team {
 /// What must not happen: a folder that is held up, reverted or forgotten because of another folder;
 /// a deleted folder that comes back after a restart of a server.
 #[test]
-fn a_unit_that_fails_holds_up_no_other() {
-    if kubectls("a_unit_that_fails_holds_up_no_other").is_empty() {
+fn failing_unit_does_not_block_other_units() {
+    if kubectls("failing_unit_does_not_block_other_units").is_empty() {
         return;
     }
     let team = Team::up();
@@ -152,8 +152,8 @@ fn a_unit_that_fails_holds_up_no_other() {
 /// What must not happen: most objects are deleted because folders went, an object is created again
 /// because it moved, a base counts as a unit, or a change of a base has no effect.
 #[test]
-fn units_move_share_bases_and_are_guarded() {
-    if kubectls("units_move_share_bases_and_are_guarded").is_empty() {
+fn units_support_moves_shared_bases_and_mass_deletion_protection() {
+    if kubectls("units_support_moves_shared_bases_and_mass_deletion_protection").is_empty() {
         return;
     }
     let team = Team::of(World::up(1));
@@ -231,8 +231,8 @@ fn units_move_share_bases_and_are_guarded() {
 /// What must not happen: a unit that admits an unsigned commit, or that counts as refused because
 /// of it: the signature is checked for the whole source.
 #[test]
-fn units_take_what_their_source_trusts() {
-    if kubectls("units_take_what_their_source_trusts").is_empty() {
+fn units_inherit_signature_verification_from_their_source() {
+    if kubectls("units_inherit_signature_verification_from_their_source").is_empty() {
         return;
     }
     let team = Team::of(World::up(1));

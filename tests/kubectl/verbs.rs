@@ -16,8 +16,8 @@ fn asks(world: &World, args: &[&str]) -> (String, String, Option<i32>) {
 /// What must not happen: a comparison that pushes or changes anything, that silently removes
 /// commits of others, or that shows a secret.
 #[test]
-fn files_that_nobody_committed_are_compared_with_the_cluster() {
-    let name = "files_that_nobody_committed_are_compared_with_the_cluster";
+fn diff_compares_uncommitted_files_with_the_cluster() {
+    let name = "diff_compares_uncommitted_files_with_the_cluster";
     if kubectls(name).is_empty() {
         return;
     }
@@ -104,8 +104,8 @@ spec:
 /// What must not happen: an adoption that changes running pods, that writes fields which the
 /// cluster filled in, or that puts a Secret or a generated object into Git.
 #[test]
-fn what_was_made_without_git_is_taken_into_it() {
-    let name = "what_was_made_without_git_is_taken_into_it";
+fn adopt_commits_objects_created_outside_git() {
+    let name = "adopt_commits_objects_created_outside_git";
     if kubectls(name).is_empty() {
         return;
     }

@@ -60,9 +60,9 @@ fn named(mut manifest: Value) -> Value {
 }
 
 #[test]
-fn kubernetes_says_the_same_of_broken_manifests() {
+fn validation_of_invalid_manifests_matches_kubernetes() {
     let Some(mut program) = Program::start() else {
-        let name = "kubernetes_says_the_same_of_broken_manifests";
+        let name = "validation_of_invalid_manifests_matches_kubernetes";
         testutil::skip(
             name,
             testutil::Missing::Setup,

@@ -172,7 +172,7 @@ fn difference(expected: &[Value], ours: &[Value]) -> Option<String> {
 }
 
 #[test]
-fn every_layout_gives_what_is_expected() {
+fn every_layout_renders_its_expected_output() {
     let mut wrong = Vec::new();
     for layout in layouts() {
         let name = layout.name();
@@ -194,13 +194,13 @@ fn every_layout_gives_what_is_expected() {
 
 /// Guards against a loss of layouts: fewer layouts would prove less.
 #[test]
-fn there_are_enough_layouts() {
+fn at_least_80_layout_fixtures_exist() {
     let count = |kind: Kind| layouts().iter().filter(|layout| layout.kind == kind).count();
     assert!(std::env::var_os("MAINSTAY_LAYOUT").is_some() || count(Kind::Expected) >= 80);
 }
 
 #[test]
-fn the_kustomize_inside_kubectl_says_the_same() {
+fn expected_outputs_match_kubectl_kustomize() {
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
         testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "there is no kubectl");
         return;
@@ -226,7 +226,7 @@ fn the_kustomize_inside_kubectl_says_the_same() {
 /// What must not happen: a repository that crashes a server. Random changes of the layouts' bytes
 /// give a result, and the same result when they are built again.
 #[test]
-fn changed_layouts_are_rendered_or_refused() {
+fn mutated_layouts_render_deterministically_without_panic() {
     let layouts = layouts();
     let mut random = Random(0x9e37_79b9_7f4a_7c15);
     for _ in 0..2000 {

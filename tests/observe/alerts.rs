@@ -38,7 +38,7 @@ fn promtool_passes_the_cases_of_all_alerts() {
 
 /// Must not happen: a rule without a case, or an annotation with a label that its alert lacks.
 #[test]
-fn every_alert_has_a_case_in_which_it_fires_and_one_in_which_it_is_silent() {
+fn every_alert_has_a_firing_and_a_non_firing_test_case() {
     let (rules, cases) = (read(RULES), read(CASES));
     let rules: Vec<&Value> = items(&rules, "groups").flat_map(|g| items(g, "rules")).collect();
     assert!(rules.len() > 30, "only {} rules were found", rules.len());

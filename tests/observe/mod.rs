@@ -168,8 +168,8 @@ const USUAL_QUERIES: [&str; 17] = [
 ];
 
 #[test]
-fn the_usual_jobs_of_prometheus_find_their_metrics() {
-    let test = "the_usual_jobs_of_prometheus_find_their_metrics";
+fn usual_prometheus_scrape_jobs_find_their_metrics() {
+    let test = "usual_prometheus_scrape_jobs_find_their_metrics";
     if std::process::Command::new("kubectl").arg("help").output().is_err() {
         testutil::skip(test, testutil::Missing::Setup, "needs kubectl");
         return;

@@ -108,8 +108,8 @@ fn drive(cluster: &Cluster) {
 }
 
 #[test]
-fn a_browser_shows_and_changes_the_cluster() {
-    let test = "a_browser_shows_and_changes_the_cluster";
+fn web_ui_displays_and_modifies_the_cluster_in_a_browser() {
+    let test = "web_ui_displays_and_modifies_the_cluster_in_a_browser";
     if let Some(missing) = missing() {
         testutil::skip(test, testutil::Missing::Setup, missing);
         return;

@@ -143,8 +143,8 @@ fn files() -> Vec<(&'static str, String)> {
 }
 
 #[test]
-fn a_program_in_a_pod_asks_the_api_as_its_account() {
-    let test = "a_program_in_a_pod_asks_the_api_as_its_account";
+fn pod_calls_the_api_as_its_service_account() {
+    let test = "pod_calls_the_api_as_its_service_account";
     if let Some(missing) = kubectl::missing() {
         return testutil::skip(test, testutil::Missing::Setup, missing);
     }

@@ -16,7 +16,7 @@ fn server(more: Value) -> Value {
 }
 
 #[test]
-fn a_pod_is_confined_named_and_restarted_as_it_says() {
+fn pod_security_context_hostname_and_restart_rules_are_applied() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;

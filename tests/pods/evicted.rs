@@ -38,7 +38,7 @@ fn manager(rules: Rules, dir: &Path, agent: &Agent) -> EvictionManager<DockerRun
 }
 
 #[test]
-fn pods_leave_for_what_they_use_and_for_what_the_node_lacks() {
+fn pods_are_evicted_for_storage_limits_and_node_memory_pressure() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;

@@ -207,7 +207,7 @@ fn web() -> Value {
 }
 
 #[test]
-fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
+fn pod_lifecycle_covers_crash_adoption_and_cleanup() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
@@ -331,7 +331,7 @@ fn a_pod_lives_crashes_is_adopted_and_leaves_nothing() {
 }
 
 #[test]
-fn pods_end_wait_and_say_why() {
+fn pods_report_terminated_and_waiting_reasons() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
@@ -488,7 +488,7 @@ fn an_agent_killed_after_any_side_effect_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_daemon_that_hangs_is_unknown_and_nothing_starts_twice() {
+fn hung_docker_daemon_causes_no_duplicate_containers() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
@@ -530,7 +530,7 @@ fn a_daemon_that_hangs_is_unknown_and_nothing_starts_twice() {
 }
 
 #[test]
-fn a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted() {
+fn pods_are_recovered_after_a_docker_crash_and_restarts_are_counted() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;
@@ -560,7 +560,7 @@ fn a_daemon_that_was_killed_finds_its_pods_again_and_what_died_is_counted() {
 }
 
 #[test]
-fn a_running_container_gets_another_share_of_the_node() {
+fn running_container_is_resized_in_place() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;

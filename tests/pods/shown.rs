@@ -14,7 +14,7 @@ use super::{Agent, container, node, pod};
 const IMAGE: &str = "mainstay.test/words:1";
 
 #[test]
-fn the_files_of_an_image_are_a_volume() {
+fn image_volume_exposes_the_image_files_read_only() {
     node::inside(&testutil::test_name(), async {
         let dir = tempfile::tempdir().unwrap();
         node::load_image().await;

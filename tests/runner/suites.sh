@@ -4,14 +4,14 @@
 
 # The suite `e2e`: the main paths with Docker. Each test also belongs to a long suite.
 readonly E2E_TESTS=(
-  cluster::drill::a_new_cluster_from_the_clone_keeps_what_the_nodes_run
-  cluster::ingress::a_site_answers_at_every_node_through_rollouts_and_without_servers
-  cluster::servers::a_leader_killed_mid_rollout_costs_three_seconds_and_nothing_else
-  cluster::services::services_answer_from_everywhere
-  cluster::source::a_rollout_that_fails_is_taken_back_by_the_cluster_itself
-  cluster::volumes::data_stay_with_their_claim_until_its_deletion_is_approved
-  cluster::workloads::pods_are_given_what_they_ask_for
-  pods::a_pod_lives_crashes_is_adopted_and_leaves_nothing
+  cluster::drill::cluster_rebuilt_from_a_git_clone_adopts_running_pods
+  cluster::ingress::ingress_serves_on_every_node_during_rollouts_and_server_outage
+  cluster::servers::leader_failover_mid_rollout_takes_three_seconds_and_recreates_no_pods
+  cluster::services::services_are_reachable_from_everywhere
+  cluster::source::failed_rollout_is_reverted_automatically
+  cluster::volumes::pvc_data_is_retained_until_deletion_is_approved
+  cluster::workloads::pods_get_the_env_volumes_resources_and_probes_of_their_spec
+  pods::pod_lifecycle_covers_crash_adoption_and_cleanup
 )
 # Unit tests that the suite `unit` leaves to the suite `system`: they need root, or wait for long.
 readonly SYSTEM_TESTS=(net_tests:: fuzz:: a_silent_https_remote_)

@@ -203,8 +203,8 @@ fn an_upgraded_node_keeps_its_containers_and_its_server_every_object() {
 }
 
 #[test]
-fn an_upgraded_cluster_on_one_machine_goes_on() {
-    let test = "an_upgraded_cluster_on_one_machine_goes_on";
+fn single_machine_cluster_keeps_working_after_upgrade() {
+    let test = "single_machine_cluster_keeps_working_after_upgrade";
     for (release, archive) in archives("dev.tar.gz") {
         eprintln!("-- {release}");
         opens_dev(test, &archive);
@@ -259,15 +259,15 @@ fn stores(test: &str, file: &str, record: fn(&World) -> Vec<u8>) -> Option<Vec<u
 }
 
 #[test]
-fn what_a_node_stores_now_opens() {
-    let test = "what_a_node_stores_now_opens";
+fn node_data_written_by_this_version_can_be_loaded() {
+    let test = "node_data_written_by_this_version_can_be_loaded";
     let Some(archive) = stores(test, "node.tar.gz", record::node) else { return };
     opens_node(test, &archive);
 }
 
 #[test]
-fn what_a_cluster_on_one_machine_stores_now_opens() {
-    let test = "what_a_cluster_on_one_machine_stores_now_opens";
+fn single_machine_cluster_data_written_by_this_version_can_be_loaded() {
+    let test = "single_machine_cluster_data_written_by_this_version_can_be_loaded";
     let Some(archive) = stores(test, "dev.tar.gz", record::dev) else { return };
     opens_dev(test, &archive);
 }

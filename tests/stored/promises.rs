@@ -118,7 +118,7 @@ fn command_line(verb: &[&str], lines: &mut Lines) {
 }
 
 #[test]
-fn every_verb_option_and_value_is_taken() {
+fn cli_commands_flags_and_values_stay_backward_compatible() {
     let mut lines = Lines::new();
     command_line(&[], &mut lines);
     assert!(lines.contains("mainstay dev --detach"), "{lines:#?}");
@@ -206,7 +206,7 @@ fn is_written_by_people(schema: &str) -> bool {
 }
 
 #[test]
-fn every_field_that_is_answered_stands_there_with_its_type() {
+fn response_fields_and_types_stay_backward_compatible() {
     let answers = fields(|schema| !is_written_by_people(schema));
     assert!(answers.contains("history[] has commit"), "{answers:#?}");
     keep("answers.txt", &answers);
@@ -214,7 +214,7 @@ fn every_field_that_is_answered_stands_there_with_its_type() {
 
 /// A file that was valid for a release stays valid: no optional field becomes required.
 #[test]
-fn every_configuration_and_every_object_of_ours_is_taken() {
+fn config_and_resource_schemas_stay_backward_compatible() {
     let files = fields(is_written_by_people);
     assert!(files.contains("server_config.source.url is string"), "{files:#?}");
     let is_need = |line: &str| line.contains(" has ");
@@ -233,7 +233,7 @@ fn every_configuration_and_every_object_of_ours_is_taken() {
 }
 
 #[test]
-fn every_metric_is_there_with_its_type_and_labels() {
+fn metric_names_types_and_labels_stay_backward_compatible() {
     let mut lines = Lines::new();
     for metric in METRICS {
         let head = format!("{:?} {}", metric.served, metric.name);
@@ -321,7 +321,7 @@ fn sources(folder: &Path, found: &mut String) {
 
 /// Other tests check the effect of each word; this one checks that none was renamed.
 #[test]
-fn every_word_that_people_write_is_read() {
+fn user_facing_keywords_are_not_renamed() {
     let mut source = String::new();
     for folder in ["src", "crates"] {
         sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut source);

@@ -75,7 +75,7 @@ fn resources(client: &Client, version: &str, lines: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn every_route_answers() {
+fn api_routes_stay_backward_compatible() {
     let stored = Stored::first();
     let client = stored.start();
     let mut lines = BTreeSet::new();

@@ -191,7 +191,7 @@ pub(crate) fn holds_what_it_held(folder: &Path, list: impl Fn(&str) -> Vec<Value
 }
 
 #[test]
-fn the_server_of_every_release_opens_whole_and_accepts_writes() {
+fn server_data_of_every_release_loads_and_accepts_writes() {
     for (release, archive) in archives("server.tar.gz") {
         eprintln!("-- {release}");
         opens_server(&Stored::unpack(&archive));
@@ -257,7 +257,7 @@ impl StateMachine for Nothing {
 /// A first start that is interrupted after the log was created, but before its first entries. The
 /// first release never wrote these entries: Services got no address then, and nodes no range.
 #[test]
-fn a_first_start_that_broke_off_goes_on() {
+fn interrupted_first_start_resumes() {
     let stored = Stored::first();
     let log = stored.server().join("log");
     fs::remove_dir_all(&log).unwrap();

@@ -90,8 +90,8 @@ fn web(replicas: u32) -> String {
 }
 
 #[test]
-fn everyday_commands_on_pods_that_run() {
-    let test = "everyday_commands_on_pods_that_run";
+fn common_kubectl_commands_work_on_running_pods() {
+    let test = "common_kubectl_commands_work_on_running_pods";
     if let Some(missing) = kubectl::missing() {
         testutil::skip(test, testutil::Missing::Setup, missing);
         return;

@@ -46,8 +46,8 @@ fn begin(test: &str) -> Option<(World, Kubectl)> {
 }
 
 #[test]
-fn commands_run_in_pods() {
-    let Some((w, k)) = begin("commands_run_in_pods") else { return };
+fn exec_cp_attach_and_debug_work_on_pods() {
+    let Some((w, k)) = begin("exec_cp_attach_and_debug_work_on_pods") else { return };
     let mut talker = shell("talk", "echo ready; while read line; do echo \"heard $line\"; done");
     talker["stdin"] = json!(true);
     let files = [
@@ -215,8 +215,8 @@ fn attach(w: &World, k: &Kubectl, protocol: Protocol) {
 }
 
 #[test]
-fn ports_and_logs_of_pods_are_reached() {
-    let Some((w, k)) = begin("ports_and_logs_of_pods_are_reached") else { return };
+fn port_forward_proxy_and_logs_work_on_pods() {
+    let Some((w, k)) = begin("port_forward_proxy_and_logs_work_on_pods") else { return };
     let web = json!({
         "name": "web", "image": world::IMAGE, "imagePullPolicy": "Never",
         "args": ["serve", "8080"], "ports": [{ "name": "http", "containerPort": 8080 }],
@@ -246,7 +246,8 @@ fn ports_and_logs_of_pods_are_reached() {
 
 /// The official Python client, with its own implementation of WebSocket.
 fn python(w: &World, k: &Kubectl) {
-    let Some(programs) = environment::environment("ports_and_logs_of_pods_are_reached") else {
+    let Some(programs) = environment::environment("port_forward_proxy_and_logs_work_on_pods")
+    else {
         return;
     };
     let python = programs.join("python");

@@ -100,8 +100,8 @@ impl Drop for Desk {
 }
 
 #[test]
-fn what_articles_print_can_be_typed() {
-    let test = "what_articles_print_can_be_typed";
+fn commands_from_kubernetes_tutorials_work() {
+    let test = "commands_from_kubernetes_tutorials_work";
     if Command::new("kubectl").args(["version", "--client"]).output().is_err() {
         testutil::skip(test, testutil::Missing::Setup, "needs kubectl");
         return;

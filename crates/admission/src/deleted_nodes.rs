@@ -91,7 +91,7 @@ mod tests {
     /// Must not happen: a stolen certificate of a deleted node opens a session, or a machine that
     /// joined again has none.
     #[test]
-    fn only_certificates_from_before_are_shut_out() {
+    fn only_certificates_issued_before_node_deletion_are_rejected() {
         let mut state = State::default();
         let is_out = |state: &State, user: &str, at| is_shut_out(state.view(), user, at);
         assert!(!is_out(&state, "system:node:a", NOW));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_keeps_what_can_still_matter() {
+    fn deleted_node_record_drops_expired_entries() {
         let mut state = State::default();
         for (id, name, days) in [(1, "old", -101), (2, "a", -99), (3, "b", 0)] {
             let op = record(state.view(), &node(name), NOW.plus_seconds(days * 86_400)).unwrap();

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_known_by_its_hash_or_in_plain_and_by_nothing_else() {
+    fn token_matches_only_its_stored_hash_or_legacy_plaintext() {
         let token = "abcdef.0123456789abcdef";
         let secret = |fields: &[(&str, &str)]| Secret {
             data: Some(

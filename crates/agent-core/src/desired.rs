@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_count_together_or_not_at_all() {
+    fn multipart_update_is_applied_atomically() {
         let mut known = DesiredState::default();
         assert_eq!(known.apply_update(part(5, true, false, &["a"])), Ok(true));
         assert_eq!(known.apply_update(part(6, true, true, &["b"])), Ok(false));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_ended_leaves_no_half_set() {
+    fn incomplete_update_is_dropped_when_the_session_ends() {
         let mut known = DesiredState::default();
         known.apply_update(part(5, true, true, &["a"])).unwrap();
         known.discard_partial();
@@ -231,7 +231,7 @@ mod tests {
     /// Must not happen: a node stops its pods before the new cluster has sent its first desired
     /// state, or refuses this state as old.
     #[test]
-    fn another_cluster_counts_once_its_first_set_is_whole() {
+    fn node_switches_cluster_only_after_a_complete_first_update() {
         let mut known = DesiredState::default();
         assert!(known.set_welcome(welcome("one")));
         assert!(!known.set_welcome(welcome("one")), "nothing new");
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_is_brought_once_all_of_it_was_seen() {
+    fn surviving_pods_are_reported_to_a_new_cluster_once_all_are_observed() {
         let pod = |name: &str| {
             let value = json!({
                 "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "uid": name },

@@ -288,7 +288,7 @@ fn one(more: Value) -> Value {
 }
 
 #[test]
-fn a_pod_starts_in_order_and_leaves_nothing() {
+fn pod_starts_in_order_and_is_fully_cleaned_up() {
     let mut world = World::new(json!({
         "volumes": [{"name": "tmp", "emptyDir": {}}],
         "initContainers": [{"name": "i1", "image": "a"}, {"name": "i2", "image": "a"}],
@@ -359,7 +359,7 @@ fn a_pod_starts_in_order_and_leaves_nothing() {
 }
 
 #[test]
-fn crashes_back_off_longer_each_time_and_are_forgiven() {
+fn crash_backoff_grows_and_resets_after_a_stable_run() {
     let mut world = World::new(one(json!({})));
     world.settle().wait(1).end("c-0", 1).settle();
     world.wait(1).end("c-1", 1).settle().wait(10).settle();
@@ -448,7 +448,7 @@ fn restart_policies() {
 }
 
 #[test]
-fn a_dead_sandbox_takes_its_containers_along() {
+fn dead_sandbox_restarts_all_its_containers() {
     let mut world = World::new(json!({
         "terminationGracePeriodSeconds": 5,
         "initContainers": [{"name": "i", "image": "a"}],
@@ -482,7 +482,7 @@ fn a_dead_sandbox_takes_its_containers_along() {
 }
 
 #[test]
-fn probes_gate_kill_and_turn_readiness() {
+fn startup_liveness_and_readiness_probes_take_effect() {
     let probe = json!({"tcpSocket": {"port": 1}});
     let mut world = World::new(one(json!({
         "startupProbe": probe, "livenessProbe": probe, "readinessProbe": probe})));
@@ -553,7 +553,7 @@ fn a_sidecar_starts_first_is_restarted_and_stops_last() {
 }
 
 #[test]
-fn what_is_missing_is_waited_for() {
+fn pod_waits_for_missing_config_maps_and_secrets() {
     let mut world = World::new(json!({
         "volumes": [{"name": "v", "configMap": {"name": "cfg"}}],
         "containers": [{"name": "c", "image": "a", "envFrom": [{"secretRef": {"name": "s"}}]}],
@@ -586,7 +586,7 @@ fn what_is_missing_is_waited_for() {
 }
 
 #[test]
-fn a_failed_pull_waits_longer_each_time() {
+fn failed_image_pull_backs_off_exponentially() {
     let mut world = World::new(one(json!({})));
     let failed = |count, at| Image::Failed { message: "no route".into(), count, at };
     world.settle();
@@ -618,7 +618,7 @@ fn a_failed_pull_waits_longer_each_time() {
 }
 
 #[test]
-fn a_changed_container_is_made_anew_and_a_removed_volume_disturbs_nobody() {
+fn container_is_recreated_when_its_image_changes() {
     let mut world = World::new(one(json!({})));
     world.settle();
     world.lines.clear();
@@ -642,7 +642,7 @@ fn a_changed_container_is_made_anew_and_a_removed_volume_disturbs_nobody() {
 /// Must not happen: after an update of the servers or of the agent, every container restarts,
 /// because a release adds a default or describes a container in another way.
 #[test]
-fn a_new_default_stops_no_container() {
+fn newly_defaulted_fields_do_not_restart_containers() {
     let mut world = World::new(one(json!({})));
     world.settle();
     world.lines.clear();
@@ -700,7 +700,7 @@ fn a_pod_that_has_ended_never_starts_again() {
 }
 
 #[test]
-fn a_stubborn_container_is_killed_again() {
+fn kill_is_retried_when_the_container_keeps_running() {
     let mut world = World::new(one(json!({})));
     world.settle().delete(0);
     let want = world.want();
@@ -716,7 +716,7 @@ fn a_stubborn_container_is_killed_again() {
 }
 
 #[test]
-fn a_container_for_debugging_runs_once_beside_the_others() {
+fn ephemeral_container_runs_once_without_affecting_the_pod() {
     let mut world = World::new(one(json!({})));
     world.settle();
     let debug = json!({"name": "debug", "image": "web:1", "targetContainerName": "c"});
@@ -753,7 +753,7 @@ fn a_container_for_debugging_runs_once_beside_the_others() {
 }
 
 #[test]
-fn a_running_container_gets_another_share() {
+fn running_container_is_resized_according_to_its_resize_policy() {
     let share = |cpu: &str, memory: &str| json!({"limits": {"cpu": cpu, "memory": memory}});
     let policy = json!([{"resourceName": "memory", "restartPolicy": "RestartContainer"}]);
     let of = |resources| one(json!({"resources": resources, "resizePolicy": policy}));

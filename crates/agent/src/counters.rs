@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_engine_is_up_until_it_is_silent() {
+    fn docker_counts_as_down_only_after_an_unanswered_call() {
         let calls = Calls::default();
         calls.refused();
         assert!(calls.is_up());

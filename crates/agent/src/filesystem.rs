@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_with_two_names_counts_once() {
+    fn hard_linked_file_is_counted_once() {
         let dir = tempfile::tempdir().unwrap();
         let (empty, file) = (directory_bytes(dir.path()).unwrap(), dir.path().join("a"));
         fs::write(&file, vec![1; 100_000]).unwrap();

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_key_proves_itself() {
+    fn every_key_type_produces_a_valid_proof_of_possession() {
         for kind in ["RSA3072", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"] {
             let (key, proof) = key_and_proof(kind).unwrap();
             let key = PKey::private_key_from_pem(key.as_bytes()).unwrap();
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_a_certificate_or_a_reason() {
+    fn request_status_yields_a_certificate_or_the_denial_reason() {
         let status = |value: Value| -> PodCertificateRequestStatus {
             serde_json::from_value(value).unwrap()
         };

@@ -465,7 +465,7 @@ mod tests {
 
     /// The revert of a commit says why its pods ended, so the leader must have the reason first.
     #[test]
-    fn the_reason_comes_before_the_end_of_a_pod() {
+    fn events_are_reported_before_pod_status() {
         let key = model::Key::of::<Pod>("shop", "web-1");
         let event = ObservedEvent {
             regarding: key.clone(),

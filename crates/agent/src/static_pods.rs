@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_are_read_and_mistakes_have_their_file() {
+    fn static_pods_are_loaded_and_errors_name_their_file() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
         let pod = |name: &str| {

@@ -220,7 +220,7 @@ mod tests {
 
     /// A file must not fix a value that the cluster allocated and may allocate differently later.
     #[test]
-    fn a_file_says_what_somebody_wanted_and_nothing_that_was_filled_in() {
+    fn adopted_manifest_omits_defaulted_and_allocated_fields() {
         let service = |fields: Value| {
             json!({
                 "apiVersion": "v1", "kind": "Service",
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_make_or_hide_is_not_adopted() {
+    fn owned_objects_secrets_and_nodes_cannot_be_adopted() {
         let cluster = Cluster::web();
         let view = cluster.state.view();
         let obstacle_of = |name: &str| obstacle(view, view.object(&key(name)).unwrap());

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bootstrap_token_is_good_for_its_time_and_its_use() {
+    fn bootstrap_token_is_checked_for_secret_expiry_and_usage() {
         let expires = NOW.plus_seconds(60).to_string();
         let good = [
             ("token-id", "abcdef"),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_sends_its_token_among_the_subprotocols() {
+    fn bearer_token_is_extracted_from_websocket_subprotocols() {
         let take = |offered: &'static str| {
             let name = header::SEC_WEBSOCKET_PROTOCOL;
             let mut headers = HeaderMap::from_iter([(name, HeaderValue::from_static(offered))]);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_say_as_whom_somebody_is_seen() {
+    fn impersonation_headers_are_parsed() {
         assert_eq!(seen_as(&[]), Ok(None));
         let jane = seen_as(&[
             ("impersonate-user", "jane"),

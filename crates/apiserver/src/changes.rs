@@ -104,7 +104,7 @@ mod tests {
 
     /// What must not happen: a page that is woken by a cluster in which nothing happens.
     #[test]
-    fn leases_are_not_news() {
+    fn lease_updates_do_not_trigger_change_events() {
         let mut cluster = Cluster::web();
         let before = cluster.state.view().revision();
         assert!(!has_news(cluster.state.view(), before));

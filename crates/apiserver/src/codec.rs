@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_read_by_their_type_and_repeated_fields_are_told() {
+    fn bodies_are_decoded_by_content_type_and_duplicate_fields_are_reported() {
         check(
             r#"{"data":{"a":"1","a":"2"},"l":[{"b":1,"b":2}]}"#,
             "application/json; charset=utf-8",

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_neither_write_nor_open_streams() {
+    fn cross_site_requests_cannot_write_or_open_streams() {
         let risky = [
             ("POST", "/mainstay/v1/rollback"),
             ("DELETE", "/api/v1/namespaces/shop"),
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn websockets_of_programs_may_have_an_origin() {
+    fn non_browser_websockets_may_send_an_origin_header() {
         let refused = |name: &str, value: &str| {
             let headers = [("origin", "http://localhost"), ("upgrade", "websocket"), (name, value)];
             is_refused("GET", "/api/v1/namespaces/shop/pods/web/log", &headers)

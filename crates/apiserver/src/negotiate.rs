@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_form_that_is_known_wins() {
+    fn first_supported_media_type_wins() {
         check("*/*", false, false, expect!["Json Objects"]);
         check("application/yaml", false, false, expect!["Yaml Objects"]);
         check(
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_written_is_refused() {
+    fn unsupported_accept_header_returns_406() {
         check(
             "text/html",
             false,

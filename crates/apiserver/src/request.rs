@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_says_what_is_asked_for() {
+    fn request_info_is_parsed_from_method_and_path() {
         check("GET", "/version", expect!["get /version"]);
         check("GET", "/apis/apps/v1", expect!["get /apis/apps/v1"]);
         check("GET", "/api/v1/pods?watch=1", expect!["watch /v1 pods sub= rest= ns= name="]);

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn access_is_answered_for_oneself_and_for_others() {
+    fn access_reviews_work_for_self_and_other_subjects() {
         let state = cluster();
         let jane = User::of(&Peer { user: "jane".into(), groups: Vec::new() });
         let ask =

@@ -36,7 +36,7 @@ async fn get(path: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn a_team_uses_the_verbs_in_its_own_namespace_only() {
+async fn team_can_use_cli_routes_only_in_its_own_namespace() {
     for (path, expected) in [
         ("recipients", 200),
         ("status?namespace=shop", 200),

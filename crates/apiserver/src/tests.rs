@@ -477,7 +477,7 @@ async fn get_json(backend: &Arc<Fake>, path: &str) -> Value {
 }
 
 #[tokio::test]
-async fn health_and_version_answer_anybody_and_nothing_else_does() {
+async fn only_health_and_version_endpoints_allow_anonymous_access() {
     let backend = Fake::new(&Cluster::web());
     for path in ["/healthz", "/livez", "/readyz"] {
         let answer = send(&backend, request("GET", path, None)).await;
@@ -511,7 +511,7 @@ async fn a_slash_at_the_end_changes_nothing() {
 }
 
 #[tokio::test]
-async fn readyz_names_what_is_not_ready() {
+async fn readyz_lists_failing_checks() {
     let cluster = Cluster::web();
     let broken = Some("could not connect".to_owned());
     let backend = Arc::new(Fake { broken, ..Fake::of(&cluster) });
@@ -562,7 +562,7 @@ async fn errors_are_kubernetes_status_objects() {
 }
 
 #[tokio::test]
-async fn verbs_get_what_the_report_says() {
+async fn cli_routes_return_report_data() {
     let mut cluster = Cluster::web();
     cluster.pod("web-1", "web-1-9", None, unscheduled_status());
     let backend = Fake::new(&cluster);
@@ -586,7 +586,7 @@ async fn verbs_get_what_the_report_says() {
 /// What must not happen: a log request that chooses a pod that is being deleted, although others
 /// run.
 #[tokio::test]
-async fn a_log_comes_from_a_pod_that_stays() {
+async fn logs_skip_terminating_pods() {
     let mut cluster = Cluster::web();
     let pod = Key::parse("Pod/shop/web-1-0").unwrap();
     let delete = Op::Delete { key: pod, uid: String::new(), grace_seconds: None };
@@ -614,7 +614,7 @@ async fn a_log_comes_from_a_ready_pod_of_the_deployment() {
 }
 
 #[tokio::test]
-async fn a_hook_is_open_but_bounded_and_refused_without_its_signature() {
+async fn git_webhook_requires_a_signature_and_limits_body_size() {
     let backend = Fake::new(&Cluster::web());
     let hook = |body: Vec<u8>, signed: bool| {
         let mut request = Request::builder().method("POST").uri("/hooks/git");
@@ -633,7 +633,7 @@ async fn a_hook_is_open_but_bounded_and_refused_without_its_signature() {
 /// What must not happen: a server that reads and verifies thousands of hooks of one sender, or that
 /// refuses the hooks of others because of them.
 #[tokio::test]
-async fn a_flood_of_hooks_is_answered_with_when_to_come_back() {
+async fn git_webhooks_are_rate_limited_per_client_with_retry_after() {
     let backend = Fake::new(&Cluster::web());
     let app = routers(backend.clone()).tls;
     let hook = |host: u8| {
@@ -657,7 +657,7 @@ async fn a_flood_of_hooks_is_answered_with_when_to_come_back() {
 
 /// A wait ends with the commit's change of state, or after its timeout.
 #[tokio::test]
-async fn a_wait_returns_with_health_with_failure_or_with_time() {
+async fn commit_wait_returns_on_health_failure_or_timeout() {
     let mut cluster = Cluster::web();
     let backend = Fake::new(&cluster);
     let wait = |commit: &str, seconds: u32| {
@@ -690,7 +690,7 @@ async fn a_wait_returns_with_health_with_failure_or_with_time() {
 }
 
 #[tokio::test]
-async fn more_requests_than_there_is_room_for_are_told_to_come_back() {
+async fn streams_over_the_limit_get_429_without_blocking_short_requests() {
     let backend = Fake::new(&Cluster::web());
     let app = routers(backend.clone()).tls;
     let path = format!("/mainstay/v1/commits/{SECOND}/wait?timeoutSeconds=600");
@@ -735,7 +735,7 @@ async fn metrics_are_prometheus_text_that_promtool_accepts() {
 
 /// What must not happen: the same series on two paths, which a scraper of both would count twice.
 #[tokio::test]
-async fn names_of_flux_and_argo_cd_are_for_those_who_ask() {
+async fn flux_and_argo_cd_metrics_are_served_only_on_their_own_paths() {
     let backend = Fake::new(&Cluster::web());
     let (_, ours) = get(&backend, "/metrics").await;
     let names = |text: &str| -> Vec<String> {
@@ -756,7 +756,7 @@ async fn names_of_flux_and_argo_cd_are_for_those_who_ask() {
 }
 
 #[tokio::test]
-async fn an_agent_serves_its_samples_the_same_way() {
+async fn agent_metrics_router_serves_prometheus_text() {
     let samples = || async { vec![Sample::new("mainstay_agent_pods", &["running"], 3.0)] }.boxed();
     let app = metrics_router(Arc::new(samples));
     let response = app.oneshot(request("GET", "/metrics", None)).await.unwrap();
@@ -767,7 +767,7 @@ async fn an_agent_serves_its_samples_the_same_way() {
 
 /// All metrics at once, so that promtool checks each name and help text.
 #[test]
-fn every_metric_of_the_list_encodes_and_lints() {
+fn every_registered_metric_encodes_and_passes_promtool() {
     let metrics = report::metrics::METRICS.iter();
     let samples = metrics.map(|m| Sample {
         metric: m,
@@ -797,7 +797,7 @@ fn a_histogram_shows_its_buckets_sum_and_count() {
 
 /// The metrics on the plain port include the answers of the TLS port.
 #[tokio::test]
-async fn both_ports_count_their_answers_together() {
+async fn plain_port_metrics_include_tls_port_requests() {
     let api = routers(Fake::new(&Cluster::web()));
     api.tls.oneshot(request("GET", "/version", None)).await.unwrap();
     let response = api.plain.oneshot(request("GET", "/metrics", None)).await.unwrap();
@@ -807,7 +807,7 @@ async fn both_ports_count_their_answers_together() {
 }
 
 #[test]
-fn a_series_that_comes_twice_keeps_one_value_and_wrong_labels_are_an_error() {
+fn duplicate_series_are_deduplicated_and_wrong_labels_are_an_error() {
     let mut sample = Sample::new("mainstay_agent_pods", &["running"], 3.0);
     let twice = encode(&[sample.clone(), sample.clone()]).unwrap();
     assert_eq!(twice.matches("mainstay_agent_pods{").count(), 1);
@@ -843,7 +843,7 @@ pub(crate) fn promtool(arguments: &[&str], input: &str) {
 
 /// `kubectl top` shows the measurements of the agents, for existing nodes only.
 #[tokio::test]
-async fn what_nodes_use_is_asked_of_them() {
+async fn metrics_api_serves_node_usage_from_agents() {
     let backend = Fake::new(&Cluster::empty());
     let get = async |path: &str| {
         let (code, text) = send(&backend, request("GET", path, Some(admin()))).await;

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_its_own_containers() {
+    fn pod_metrics_include_only_the_pods_own_containers() {
         let now = Timestamp(1_790_000_001_000);
         let found = of_pod(&object("Pod", "web"), &usage(), now).unwrap();
         expect![[r#"{"apiVersion":"metrics.k8s.io/v1beta1","containers":[{"name":"a","usage":{"cpu":"12345678n","memory":"3072Ki"}},{"name":"b","usage":{"cpu":"12345678n","memory":"3072Ki"}}],"kind":"PodMetrics","metadata":{"creationTimestamp":"2026-09-21T14:13:21Z","labels":{"app":"web"},"name":"web","namespace":"shop"},"timestamp":"2026-09-21T14:13:20Z","window":"1m1.5s"}"#]]
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_narrowed() {
+    fn metrics_lists_are_filtered_by_label_and_field_selectors() {
         let takes = |query: &str| {
             let uri: Uri = format!("/x?{query}").parse().unwrap();
             Selection::of(&uri).map(|wanted| wanted.takes(&object("Pod", "web")))

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everybody_gets_the_page_and_once_only() {
+    async fn ui_assets_are_served_anonymously_with_etag_and_gzip() {
         let response = get("/ui", header::ACCEPT, "*/*").await;
         assert_eq!(response.headers()[header::LOCATION], "ui/");
         let plain = get("/ui/", header::ACCEPT, "*/*").await;

@@ -117,7 +117,7 @@ fn macros_run_over_lists_and_maps() {
 }
 
 #[test]
-fn texts_lists_and_optionals_have_their_functions() {
+fn string_list_and_optional_functions_evaluate() {
     check(&[
         ("size(self.t) == 5 && self.t.size() == 5 && size(self.map) == 2", "true"),
         ("'aBc'.lowerAscii() + 'aBc'.upperAscii()", "abcABC"),
@@ -149,7 +149,7 @@ fn texts_lists_and_optionals_have_their_functions() {
 }
 
 #[test]
-fn kubernetes_own_functions_are_there() {
+fn kubernetes_library_functions_evaluate() {
     check(&[
         ("quantity('1500m').isGreaterThan(quantity('1')) && isQuantity('1Gi')", "true"),
         ("quantity('1Ki').asInteger() + quantity('2').compareTo(quantity('3'))", "1023"),
@@ -191,7 +191,7 @@ fn typed() -> Scope {
 
 /// A rule that cannot work is refused when it is written, with the position.
 #[test]
-fn what_makes_no_sense_is_told_with_its_place() {
+fn compile_errors_include_their_position() {
     let error_of = |text: &str| Rule::compile(text, &typed()).map(drop).unwrap_err();
     expect![[r#"
         ERROR: <input>:1:5: undefined field 'sizes'
@@ -238,7 +238,7 @@ fn what_makes_no_sense_is_told_with_its_place() {
 
 /// Deeply nested texts are refused before they exhaust the stack.
 #[test]
-fn hostile_texts_are_refused_and_not_followed() {
+fn deeply_nested_or_oversized_expressions_are_rejected() {
     let many = |text: &str| text.repeat(16_000);
     for text in [
         many("("),
@@ -265,7 +265,7 @@ fn hostile_texts_are_refused_and_not_followed() {
 
 /// An expensive rule stops at its budget.
 #[test]
-fn a_rule_has_a_budget() {
+fn expensive_rule_stops_at_the_cost_limit() {
     let of = json!({ "list": (0..1000).collect::<Vec<_>>(), "t": "a".repeat(10_000) });
     for text in [
         "self.list.all(a, self.list.all(b, self.list.all(c, a + b + c >= 0)))",
@@ -282,7 +282,7 @@ fn a_rule_has_a_budget() {
 
 /// Each decoding of a value counts towards the budget.
 #[test]
-fn decoding_has_its_price() {
+fn decoding_values_counts_toward_the_cost_limit() {
     let schema = json!({"type": "object", "properties": {
         "b": {"type": "string", "format": "byte"},
         "n": {"type": "array", "items": {"type": "integer"}},
@@ -391,12 +391,12 @@ fn json_value() -> impl Strategy<Value = Json> {
 proptest! {
     /// Every rule gives a result or an error for every value.
     #[test]
-    fn no_rule_panics(text in text(), of in json_value()) {
+    fn evaluating_arbitrary_rules_never_panics(text in text(), of in json_value()) {
         says(&text, &of);
     }
 
     #[test]
-    fn no_text_panics(text in "\\PC{0,40}") {
+    fn arbitrary_input_text_never_panics(text in "\\PC{0,40}") {
         says(&text, &json!({}));
     }
 }

@@ -326,7 +326,7 @@ mod tests {
 
     /// The agent of d5b4832 refuses these fields.
     #[test]
-    fn a_new_agent_writes_no_field_that_keeps_it_from_going_back() {
+    fn default_agent_config_omits_fields_that_would_prevent_a_downgrade() {
         let mut config = AgentConfig::default();
         let text = config.to_stored_yaml().unwrap();
         for field in ["volumes", "trustedProxies", "proxyProtocol", "hstsSeconds"] {

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_edit_changes_the_cluster() {
+    fn cluster_settings_change_only_when_a_config_file_is_edited() {
         let mut first = first_start(POOL);
         let other = "loadBalancer: {pool: [10.9.0.8/29]}\nwrites: direct";
         let mut second = SettingsRecord::joining(first.cluster.clone(), &file(other));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_cannot_work_are_refused_by_field() {
+    fn invalid_timing_values_are_rejected_with_their_field() {
         let check = |text: &str| file(text).timing.check().map_err(|error| error.to_string());
         assert_eq!(check("timing: {nodeSilenceSeconds: 6, lostNodeSeconds: 0}"), Ok(()));
         let why = check("timing: {nodeSilenceSeconds: 0}").unwrap_err();

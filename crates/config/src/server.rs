@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_of_ipv6_follow_a_comma() {
+    fn dual_stack_cidrs_are_comma_separated_with_ipv6_second() {
         let (pods, services) = ("10.244.0.0/16", "10.96.0.0/12");
         assert_eq!(network(pods, services), Ok(None));
         let both = [", fd00:10:244::/64", ",fd00:10:96::/112"];

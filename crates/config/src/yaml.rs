@@ -43,7 +43,7 @@ mod tests {
     use crate::{AgentConfig, ServerConfig};
 
     #[test]
-    fn a_mistake_has_its_line_and_field_in_plain_words() {
+    fn yaml_errors_report_line_and_field_in_plain_language() {
         let agent = |text: &str| read_yaml::<AgentConfig>(text.as_bytes()).unwrap_err();
         let server = |bytes: &[u8]| read_yaml::<ServerConfig>(bytes).unwrap_err();
         for (message, start) in [

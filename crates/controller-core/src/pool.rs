@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_read_in_three_forms() {
+    fn pool_parses_single_addresses_cidrs_and_ranges() {
         let all = pool(&["10.0.0.9", "10.0.1.0/30", "10.0.2.254 - 10.0.3.1"]).unwrap();
         let texts: Vec<String> = all.from(5).map(|ip| ip.to_string()).collect();
         assert_eq!(

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn services_ask_for_what_they_had_and_git_does_not_say() {
+    fn service_reuses_previous_cluster_ip_and_node_ports_unless_git_sets_them() {
         let port = json!({ "port": 80, "protocol": "TCP" });
         let had = json!({ "port": 80, "protocol": "TCP", "nodePort": 30080 });
         check(json!({ "ports": [port] }), json!({ "ports": [port], "clusterIP": "10.96.7.7" }));

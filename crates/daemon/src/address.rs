@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_with_several_addresses_asks() {
+    fn machine_with_several_addresses_suggests_the_advertise_flag() {
         let links: Vec<(String, Ipv4Addr)> = [
             ("lo", [127, 0, 0, 1]),
             ("eth0", [10, 0, 2, 15]),
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_address_is_that_of_the_link_to_the_servers() {
+    async fn own_address_comes_from_the_route_to_the_servers() {
         // A server on this machine is reached by others at the address of the machine.
         let local = toward_servers(&["127.0.0.1:6443".to_owned()]).await;
         assert_eq!(local, Some(own_address()));

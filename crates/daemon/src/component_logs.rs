@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_is_of_the_part_that_wrote_it() {
+    fn log_modules_map_to_kubernetes_components() {
         for (module, part) in [
             ("apiserver::resources", "kube-apiserver"),
             ("raft::node", "etcd"),
@@ -265,7 +265,7 @@ mod tests {
 
     /// A followed log continues with later lines, and only with lines of its part.
     #[tokio::test]
-    async fn a_log_that_is_followed_goes_on() {
+    async fn followed_component_log_streams_only_its_own_new_lines() {
         let part = "a part that is followed";
         LINES.push(part, Timestamp(0), b"before\n");
         let answer = log(part, &"/?follow=true&tailLines=0".parse().unwrap());

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_waits_for_a_word_is_let_through() {
+    fn approval_adds_trailers_only_for_prune_refusals_and_frozen_commits() {
         let ask = "the commit deletes all: add the trailer \"Prune-Approved: yes\" if it is meant";
         let deletes = trailers(&status(CommitState::Refused, &[ask]));
         assert_eq!(deletes.as_deref(), Some("Deploy-Deadline: 5m\nPrune-Approved: yes\n"));

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_is_read_as_people_write_it() {
+    fn deadline_parses_seconds_minutes_and_hours() {
         let texts = ["90", "90s", " 3m ", "1h", "0s", "-1m", "soon", "", "9223372036854775807h"];
         let read = texts.map(seconds);
         assert_eq!(read, [Some(90), Some(90), Some(180), Some(3600), None, None, None, None, None]);
@@ -89,7 +89,7 @@ mod tests {
 
     /// Must not happen: a slow path is given up early because a fast path changed too.
     #[test]
-    fn the_longest_deadline_of_what_is_touched_counts() {
+    fn longest_deadline_of_the_changed_paths_applies() {
         let cluster = Cluster::web();
         let view = cluster.state.view();
         let objects = desired(&CommitId::parse(SECOND).unwrap(), 3, "web:2");

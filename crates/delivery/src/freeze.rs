@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scope_is_a_folder_a_file_or_a_namespace() {
+    fn freeze_scope_matches_a_directory_file_or_namespace() {
         let key = Key::parse("Deployment.apps/shop/web").unwrap();
         let scope = |paths: &[&str], namespaces: &[&str]| {
             let list = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_main_source_holds_those_it_names_and_another_itself() {
+    fn main_source_can_freeze_any_source_and_others_only_themselves() {
         let spec = |sources: &[&str]| FreezeSpec {
             sources: sources.iter().map(|name| (*name).to_owned()).collect(),
             ..FreezeSpec::default()
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_reason_overrides() {
+    fn freeze_override_trailer_requires_a_reason() {
         let trailer = |key: &str, value: &str| vec![(key.to_owned(), value.to_owned())];
         assert!(overrides(&trailer("freeze-override", "the shop is down")));
         assert!(!overrides(&trailer("Freeze-Override", " ")));

@@ -81,7 +81,7 @@ mod tests {
     /// Must not happen: a commit of a team's source is reported to a Git host that does not have
     /// it.
     #[test]
-    fn hosts_hear_of_the_main_source_and_chats_of_all() {
+    fn git_hosts_are_notified_of_the_main_source_only_and_webhooks_of_all() {
         let id = CommitId::parse(&"a".repeat(40)).unwrap();
         let hears = |kind, source| {
             let to = NoticeReceiver { name: "x".to_owned(), kind };

@@ -431,7 +431,7 @@ mod tests {
 
     /// A search that is quadratic in the objects or in the size of a wave takes minutes here.
     #[test]
-    fn a_circle_is_found_among_many_objects() {
+    fn dependency_cycle_is_found_among_20000_objects() {
         const COUNT: i32 = 20_000;
         let origin = json!({ "commit": "a".repeat(40), "file": "a.yaml", "line": 1, "digest": "" });
         let origin: Origin = serde_json::from_value(origin).unwrap();

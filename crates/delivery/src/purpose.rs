@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_writes_that_change_nothing_else_are_operations() {
+    fn write_is_classified_as_an_operation_only_without_other_changes() {
         let deployment = |replicas: u32, image: &str, metadata: Value| {
             json!({"spec": {"replicas": replicas,
                 "template": {"metadata": metadata, "spec": {"containers": [{"image": image}]}}}})
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_revert_of_a_revert_is_a_change() {
+    fn revert_of_a_revert_is_not_classified_as_a_revert() {
         assert!(is_git_revert(r#"Revert "web 2""#));
         assert!(!is_git_revert(r#"Revert "Revert "web 2"""#));
         assert!(is_git_revert(r#"Revert "Revert "Revert "web 2""""#));

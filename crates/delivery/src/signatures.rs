@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_or_all_have_to_be_signed() {
+    fn verify_mode_selects_which_commits_must_be_signed() {
         check(VerifyMode::Head, false, "a+ -+", &[]);
         check(VerifyMode::Head, false, "-+ a+", &["change 0): it is not signed"]);
         check(VerifyMode::All, false, "a+ b+", &[]);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_approval_is_by_another_key_and_comes_last() {
+    fn approval_must_be_the_last_signature_and_use_a_different_key() {
         check(VerifyMode::All, true, "b a+", &[]);
         check(VerifyMode::All, true, "b a+ a+", &[]);
         check(VerifyMode::All, true, "a+", &["change 0) needs an approval"]);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tip_that_does_not_follow_says_what_to_do() {
+    fn non_fast_forward_tip_error_suggests_a_fix() {
         let head = CommitId::parse(&"a".repeat(40)).unwrap();
         let says = |descent| follows(descent, Some(&head)).map(|p| p.message).unwrap_or_default();
         assert_eq!(says(Descent::Follows), "");

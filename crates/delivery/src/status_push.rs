@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_written_once_and_removed_without_a_trace() {
+    fn push_refused_condition_is_set_once_and_cleared_on_success() {
         let mut cluster = Cluster::web();
         cluster.source(FIRST, true);
         let mut reasons_after = |refusal| {

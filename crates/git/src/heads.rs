@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_own_branch_is_that_of_head_where_there_is_doubt() {
+    fn default_branch_follows_head_with_fallbacks() {
         let own = |head: &str, there: &[&str]| {
             let head = Some(head.to_owned()).filter(|head| !head.is_empty());
             let heads =

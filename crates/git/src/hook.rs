@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_right_secret_makes_us_look() {
+    fn only_a_valid_signature_or_token_triggers_a_fetch() {
         check("x-hub-signature-256", &format!("sha256={SIGNED}"), BODY, HookMessage::Desired);
         check("x-gitea-signature", SIGNED, BODY, HookMessage::Desired);
         check("x-hub-signature-256", &sign(SECRET, BODY), BODY, HookMessage::Desired);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn pushes_to_other_refs_are_told_apart_only_after_the_signature() {
+    fn pushed_ref_is_classified_only_after_authentication() {
         let token = "It's a Secret to Everybody";
         check("x-gitlab-token", token, br#"{"ref":"refs/heads/main"}"#, HookMessage::Desired);
         check("x-gitlab-token", token, br#"{"zen":"ping"}"#, HookMessage::Desired);

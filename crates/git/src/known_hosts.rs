@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_named_key_of_the_named_host_is_known() {
+    fn host_key_must_match_host_port_and_key() {
         check(
             &format!("git.example,10.0.0.1 ssh-ed25519 {KEY} me"),
             "10.0.0.1",

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_head_that_moved_is_a_reason_to_import_again_at_once() {
+    async fn only_a_moved_head_triggers_an_immediate_import_retry() {
         let moved = Refusal::HeadMoved { found: None };
         assert_eq!(attempts(&moved, 0).await, (1, true));
         assert_eq!(attempts(&moved, 1).await, (2, true));

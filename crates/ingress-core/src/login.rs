@@ -187,7 +187,7 @@ mod tests {
 
     /// The examples of httpd.apache.org/docs/2.4/misc/password_encryptions.html.
     #[test]
-    fn passwords_fit_the_hashes_that_htpasswd_writes() {
+    fn passwords_verify_against_htpasswd_hashes() {
         let apr1 = "$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/";
         let sha = "{SHA}VBPuJHI7uixaa6LQGWx4s+5GKNE=";
         let bcrypt = "$2y$05$c4WoMPo3SXsafkva.HHa6uXQZWr7oboPiC2bT/r7q1BB8I2s0BRqC";

@@ -84,7 +84,7 @@ fn reached(routes: &Routes, host: &str, path: &str) -> String {
 }
 
 #[test]
-fn named_and_numbered_ports_lead_to_ready_endpoints() {
+fn named_and_numbered_ports_resolve_to_ready_endpoints() {
     let by_name = json!({
         "pathType": "Prefix", "path": "/metrics",
         "backend": { "service": { "name": "web", "port": { "name": "metrics" } } },
@@ -108,7 +108,7 @@ fn named_and_numbered_ports_lead_to_ready_endpoints() {
 }
 
 #[test]
-fn pods_that_end_answer_only_when_no_other_does() {
+fn terminating_endpoints_are_used_only_when_none_is_ready() {
     let ending = json!({
         "addresses": ["10.244.0.6"],
         "conditions": { "ready": false, "serving": true, "terminating": true },
@@ -137,7 +137,7 @@ fn pods_that_end_answer_only_when_no_other_does() {
 
 /// The table of kubernetes.io/docs/concepts/services-networking/ingress/#examples.
 #[test]
-fn paths_fit_as_kubernetes_documents() {
+fn path_matching_follows_the_kubernetes_documentation() {
     let rows = [
         ("Prefix", "/", "/anything", true),
         ("Exact", "/foo", "/foo", true),
@@ -164,7 +164,7 @@ fn paths_fit_as_kubernetes_documents() {
 }
 
 #[test]
-fn the_longest_path_of_the_most_exact_host_counts() {
+fn longest_path_of_the_most_specific_host_wins() {
     let mut rest = ingress("z", "", &[path("Prefix", "/any", "any")]);
     rest["spec"]["defaultBackend"] = path("", "", "rest")["backend"].clone();
     let routes = Routes::of(&objects([
@@ -205,7 +205,7 @@ fn the_older_ingress_wins() {
 
 /// What must not happen: two proxies that answer for the same Ingress, or none.
 #[test]
-fn an_ingress_of_another_controller_is_left_to_it() {
+fn ingress_of_another_class_is_ignored() {
     let of_class = |class: &str| {
         let mut ingress = ingress("a", "a.example", &[path("Prefix", "/", "web")]);
         if !class.is_empty() {
@@ -237,7 +237,7 @@ fn an_ingress_of_another_controller_is_left_to_it() {
 }
 
 #[test]
-fn the_port_or_the_annotation_says_how_to_speak() {
+fn backend_protocol_comes_from_app_protocol_or_annotation() {
     let with = |port: Option<&str>, annotations: Option<&str>| {
         let [mut service, slice] = web();
         if let Some(port) = port {
@@ -259,7 +259,7 @@ fn the_port_or_the_annotation_says_how_to_speak() {
 }
 
 #[test]
-fn hosts_and_paths_are_read_as_servers_read_them() {
+fn hosts_and_paths_are_normalized() {
     for (authority, host) in [
         ("Shop.Example:8080", "shop.example"),
         ("shop.example.", "shop.example"),
@@ -293,7 +293,7 @@ fn any_path() -> impl Strategy<Value = String> {
 proptest! {
     /// A request reaches the longest rule that matches it.
     #[test]
-    fn no_longer_path_is_passed_over(
+    fn longest_matching_path_always_wins(
         rules in prop::collection::vec((any_path(), any::<bool>()), 1..12),
         target in any_path(),
     ) {
@@ -311,7 +311,7 @@ proptest! {
 
     /// A normal path has no `..` left that would lead to another folder.
     #[test]
-    fn a_normal_path_has_no_way_up(path in "/[a./%2e]{0,12}") {
+    fn normalized_path_has_no_dot_dot_segments(path in "/[a./%2e]{0,12}") {
         if let Some(normal) = normal_path(&path) {
             prop_assert!(normal.starts_with('/') && !normal.contains("//"));
             prop_assert!(!normal.split('/').any(|element| element == ".."));
@@ -378,7 +378,7 @@ fn site(rule: &str, annotations: &[(&str, &str)], requests: &[(&str, &str)]) -> 
 }
 
 #[test]
-fn paths_are_rewritten_with_what_groups_found() {
+fn rewrite_target_substitutes_capture_groups() {
     let below = site(
         "/api(/|$)(.*)",
         &[("rewrite-target", "/$2")],
@@ -415,7 +415,7 @@ fn rewrites_work_as_in_nginx() {
 }
 
 #[test]
-fn the_longer_path_as_written_wins_over_an_expression() {
+fn longer_path_wins_over_a_shorter_regex_path() {
     let root = ingress("a", "a.example", &[path("Prefix", "/", "root")]);
     let api = ingress("b", "a.example", &[path("Prefix", "/api", "api")]);
     let routes = Routes::of(&objects([annotated(root, &[("use-regex", "true")]), api]));
@@ -424,7 +424,7 @@ fn the_longer_path_as_written_wins_over_an_expression() {
 }
 
 #[test]
-fn an_external_name_leads_to_a_service_or_outside() {
+fn external_name_resolves_to_a_cluster_service_or_an_external_host() {
     let destination = |name: &str| {
         let alias = json!({
             "apiVersion": "v1", "kind": "Service",
@@ -444,7 +444,7 @@ fn an_external_name_leads_to_a_service_or_outside() {
 }
 
 #[test]
-fn requests_are_sent_elsewhere() {
+fn redirect_annotations_return_redirects() {
     let kept = [("temporal-redirect", "https://b.example$request_uri")];
     assert_eq!(site("/", &kept, &[("GET", "/x?y")]), ["302 location: https://b.example/x?y"]);
     let root = site("/", &[("app-root", "/home")], &[("GET", "/"), ("GET", "/x")]);
@@ -457,7 +457,7 @@ fn requests_are_sent_elsewhere() {
 
 /// What must not happen: a site that is sent to HTTPS never gets its first certificate.
 #[test]
-fn an_acme_server_gets_its_answer_before_all_else() {
+fn acme_challenge_is_served_before_redirects_and_auth() {
     let site = ingress("a", "a.example", &[path("Prefix", "/", "web")]);
     let site = annotated(site, &[("force-ssl-redirect", "true"), ("auth-type", "basic")]);
     let metadata = json!({ "name": "mainstay-acme-answers", "namespace": "kube-system" });
@@ -474,7 +474,7 @@ fn an_acme_server_gets_its_answer_before_all_else() {
 }
 
 #[test]
-fn only_who_is_allowed_may_ask() {
+fn source_range_allowlist_and_denylist_are_enforced() {
     let outcome =
         |annotation, ranges| site("/", &[(annotation, ranges)], &[("GET", "/")]).remove(0);
     assert_eq!(outcome("whitelist-source-range", "10.0.0.0/8,192.0.2.0/24"), "web");
@@ -483,7 +483,7 @@ fn only_who_is_allowed_may_ask() {
 }
 
 #[test]
-fn pages_of_other_sites_hear_what_they_may_do() {
+fn cors_headers_are_sent_only_to_allowed_origins() {
     let annotations = [
         ("enable-cors", "true"),
         ("cors-allow-origin", "https://*.b.example"),
@@ -506,7 +506,7 @@ fn pages_of_other_sites_hear_what_they_may_do() {
 
 /// What must not happen: a site with a password that also answers requests without it.
 #[test]
-fn who_logs_in_is_asked_for_name_and_password() {
+fn basic_auth_requires_valid_credentials() {
     let annotations = [("auth-type", "basic"), ("auth-secret", "users"), ("auth-realm", "staff")];
     let site = annotated(ingress("a", "a.example", &[path("Prefix", "/", "web")]), &annotations);
     let secret = json!({
@@ -531,7 +531,7 @@ fn who_logs_in_is_asked_for_name_and_password() {
 }
 
 #[test]
-fn a_canary_takes_its_share() {
+fn canary_routes_by_weight_header_or_cookie() {
     let canary = |annotations: &[(&str, &str)], headers: &[(&str, &str)]| {
         let annotations: Vec<_> = annotations.iter().copied().chain([("canary", "true")]).collect();
         let new = annotated(ingress("b", "a.example", &[path("Prefix", "/", "new")]), &annotations);
@@ -557,7 +557,7 @@ fn a_canary_takes_its_share() {
 }
 
 #[test]
-fn a_client_stays_at_its_pod() {
+fn cookie_affinity_keeps_a_client_on_its_endpoint() {
     let annotations =
         [("affinity", "cookie"), ("session-cookie-name", "at"), ("session-cookie-max-age", "60")];
     let site = || annotated(ingress("a", "a.example", &[path("Prefix", "/", "web")]), &annotations);
@@ -594,7 +594,7 @@ fn a_client_stays_at_its_pod() {
 /// Requests to a host with a certificate are redirected to HTTPS; a host with a broken Secret is
 /// served without TLS.
 #[test]
-fn hosts_with_a_certificate_are_asked_there() {
+fn hosts_with_a_valid_certificate_redirect_to_https() {
     let mut site = ingress("a", "a.example", &[path("Prefix", "/", "web")]);
     site["spec"]["rules"].as_array_mut().unwrap().extend([
         ingress("", "b.example", &[path("Prefix", "/", "web")])["spec"]["rules"][0].clone(),

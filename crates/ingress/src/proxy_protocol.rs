@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_versions_are_read_to_their_end() {
+    async fn v1_and_v2_headers_are_parsed_without_consuming_the_payload() {
         let v2 = |rest: &[u8]| [SIGNATURE, rest, b"GET"].concat();
         let ipv4 = v2(&[0x21, 0x11, 0, 15, 192, 0, 2, 7, 10, 0, 0, 1, 9, 9, 1, 187, 4, 0, 0]);
         for (bytes, expected) in [

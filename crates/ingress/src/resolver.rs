@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_that_only_the_node_may_reach_are_left_out() {
+    fn loopback_link_local_and_unspecified_addresses_are_excluded() {
         let remote = |text: &str| is_remote(text.parse::<IpAddr>().unwrap().to_canonical());
         let local =
             ["127.0.0.2", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "169.254.0.1", "fe80::1"];

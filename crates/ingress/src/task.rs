@@ -107,7 +107,7 @@ mod tests {
     /// Must not happen: a request waits for ever, because its task used up the runtime's budget
     /// just when it had the answer.
     #[tokio::test]
-    async fn a_result_arrives_however_much_work_came_before_it() {
+    async fn inline_task_result_arrives_even_when_the_coop_budget_is_exhausted() {
         for steps in 0..300 {
             let (tell, mut answer) = oneshot::channel();
             let mut task = InlineTask::new(async move {

@@ -174,7 +174,7 @@ fn diff(at: &str, ours: &Value, theirs: &Value, lines: &mut Vec<String>) {
 type Answer = Result<BTreeSet<String>, (u64, BTreeSet<String>)>;
 
 #[test]
-fn refusals_equal_kubernetes() {
+fn validation_errors_match_kubernetes() {
     compare("errors", |name| {
         let path = Path::new(ORACLE).join("errors").join(name);
         let case = json(&path.with_extension("json"));
@@ -262,7 +262,7 @@ fn admit_change(value: Value, strictness: Strictness) -> Result<Admitted, Vec<Fi
 /// What must not happen: a writer who changes fields of the cluster, a mistake without an error, or
 /// a server that crashes on an unexpected shape.
 #[test]
-fn what_the_cluster_says_stays_and_is_read_all_the_same() {
+fn replace_ignores_but_type_checks_server_managed_fields() {
     let mut live = create(&admit(deployment(2), Strictness::Strict).unwrap().object).value();
     live["metadata"]["uid"] = "u-1".into();
     live["metadata"]["annotations"] =
@@ -346,7 +346,7 @@ fn errors(value: Value) -> String {
 }
 
 #[test]
-fn wrong_types_are_told_all_at_once_with_their_places() {
+fn all_type_errors_are_reported_together_with_field_paths() {
     let deployment = serde_json::json!({
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": { "name": "web", "namespace": "shop", "labels": { "a": 1 } },
@@ -370,7 +370,7 @@ fn wrong_types_are_told_all_at_once_with_their_places() {
 }
 
 #[test]
-fn a_kind_that_is_not_served_is_refused_by_name() {
+fn unserved_kind_or_version_is_rejected_with_a_suggestion() {
     let refused = |api_version: &str, kind: &str| {
         errors(serde_json::json!({ "apiVersion": api_version, "kind": kind }))
     };
@@ -486,7 +486,7 @@ fn admitting_twice_changes_nothing() {
 }
 
 #[test]
-fn fields_that_are_not_acted_on_give_a_warning_by_name() {
+fn unsupported_fields_cause_a_warning_with_their_path() {
     let mut value = deployment(1);
     let probe = serde_json::json!({ "tcpSocket": { "port": 80 } });
     let spec = &mut value["spec"]["template"]["spec"];
@@ -545,7 +545,7 @@ fn template_hashes_are_stable_and_safe_in_names() {
 }
 
 #[test]
-fn schemas_refuse_fields_that_no_kind_has() {
+fn json_schemas_reject_unknown_fields() {
     let schemas = schemas();
     assert_eq!(schemas.len(), registry().len());
     let deployment = &schemas["apps_v1_deployment.json"];
@@ -558,7 +558,7 @@ fn schemas_refuse_fields_that_no_kind_has() {
 }
 
 #[test]
-fn our_own_kinds_are_admitted() {
+fn mainstay_kinds_are_validated_on_admission() {
     let mut commit = Commit::named("0123456789012345678901234567890123456789");
     commit.status.state = CommitState::Healthy;
     let object = Object::of(&commit).unwrap();
@@ -623,7 +623,7 @@ fn an_adopted_pod_keeps_its_node_and_its_spec() {
 }
 
 #[test]
-fn every_kind_is_found_by_its_names() {
+fn every_kind_can_be_looked_up_by_kind_and_resource_name() {
     for info in registry() {
         assert!(std::ptr::eq(lookup(&info.group_kind()).unwrap(), info));
         assert!(std::ptr::eq(lookup_resource(&info.group, &info.plural).unwrap(), info));
@@ -662,7 +662,7 @@ fn every_kind_has_the_names_and_paths_of_kubernetes() {
 
 /// For a Deployment, annotations of people change the generation; those of its controller do not.
 #[test]
-fn a_deployment_counts_what_people_annotate() {
+fn user_annotations_increment_the_generation_of_a_deployment() {
     let after = |live: Value, name: &str| {
         let live = object(live);
         let mut value = live.value();
@@ -679,7 +679,7 @@ fn a_deployment_counts_what_people_annotate() {
 
 /// For objects without a spec every change counts, except for changes of labels.
 #[test]
-fn a_webhook_counts_its_changes_but_those_of_its_labels() {
+fn webhook_configuration_generation_increments_except_for_labels() {
     let path = Path::new(ORACLE).join("defaults/mutatingwebhookconfiguration.yaml");
     let live = object(documents(&path).unwrap().remove(0));
     let after = |change: fn(&mut Value)| {
@@ -694,7 +694,7 @@ fn a_webhook_counts_its_changes_but_those_of_its_labels() {
 
 /// An update never changes the user or the request of a certificate request.
 #[test]
-fn a_certificate_request_is_asked_for_once() {
+fn csr_spec_is_unchanged_by_updates() {
     let path = Path::new(ORACLE).join("defaults/csr.yaml");
     let mut sent = documents(&path).unwrap().remove(0);
     let live = object(sent.clone());
@@ -729,7 +729,7 @@ fn a_bound_claim_may_only_grow() {
 
 /// Controllers build typed values; the stored bytes must equal those of a user's object.
 #[test]
-fn typed_objects_are_written_as_those_of_users() {
+fn typed_objects_serialize_the_same_as_admitted_ones() {
     let created = object(deployment(2));
     let typed: &k8s_openapi::api::apps::v1::Deployment = created.view().unwrap();
     assert_eq!(to_object(typed).unwrap(), created);
@@ -744,7 +744,7 @@ fn typed_objects_are_written_as_those_of_users() {
 
 /// A mistake in a policy is reported when the policy is written, in Kubernetes' words.
 #[test]
-fn policies_that_cannot_work_are_refused() {
+fn invalid_validating_admission_policies_are_rejected() {
     let policy = |field: &str, content: Value| {
         let mut value = serde_json::json!({
             "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy",
@@ -808,7 +808,7 @@ fn claim_spec(mode: &str, size: &str) -> Value {
 }
 
 #[test]
-fn the_template_of_a_claim_may_only_grow() {
+fn volume_claim_template_is_immutable_except_for_a_larger_size() {
     let set = |mode: &str, size: &str| set_with_template(claim_spec(mode, size)).object;
     let live = create(&set("ReadWriteOnce", "2Gi"));
     assert!(update(&live, &set("ReadWriteOnce", "3Gi")).is_ok());
@@ -821,7 +821,7 @@ fn the_template_of_a_claim_may_only_grow() {
 }
 
 #[test]
-fn a_data_source_is_warned_of_and_may_be_given_up_until_the_claim_is_bound() {
+fn pvc_data_source_warns_and_can_be_removed_but_not_added_while_unbound() {
     let plain = claim_spec("ReadWriteOnce", "1Gi");
     let mut cloned = plain.clone();
     cloned["dataSource"] = serde_json::json!({ "kind": "PersistentVolumeClaim", "name": "old" });

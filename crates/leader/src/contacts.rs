@@ -139,7 +139,7 @@ mod tests {
 
     /// Must not happen: a node that sends but receives nothing counts as a node with a leader.
     #[test]
-    fn a_contact_is_what_acknowledgements_prove() {
+    fn node_contact_requires_acknowledged_heartbeats() {
         assert_eq!(span(&[(3, None), (6, None)]), None);
         assert_eq!(span(&[(3, Some(4)), (6, None), (16, Some(17))]), Some((4, 16)));
         assert_eq!(span(&[(3, Some(4)), (6, Some(18))]), Some((18, 6)), "it may have come late");
@@ -147,7 +147,7 @@ mod tests {
 
     /// Must not happen: a deposed leader keeps a pod running that the new leader replaces.
     #[test]
-    fn a_leader_without_a_majority_gives_no_leases() {
+    fn leader_without_a_quorum_grants_no_leases() {
         let gives = |voters: &[u64], answered: &[(u64, u64)]| {
             may_give_leases(voters, 1, &answered.iter().map(|(id, s)| (*id, at(*s))).collect())
         };

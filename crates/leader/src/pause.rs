@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_is_set_back_prolongs_no_pause() {
+    fn setting_the_clock_back_does_not_extend_a_pause() {
         let pause = Pause::new(Timestamp(3_600_000), Duration::from_secs(30));
         let is_over = [3_600_000, 3_629_999, 3_630_000, 0].map(|ms| pause.is_over(Timestamp(ms)));
         assert_eq!(is_over, [false, false, true, true]);

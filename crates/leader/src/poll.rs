@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiting_doubles_with_failures_up_to_a_bound_and_jitter_only_adds() {
+    fn poll_interval_backs_off_exponentially_with_a_cap_and_positive_jitter() {
         let check = |failures, jitter, seconds: f64| {
             let wait = poll_after(Duration::from_secs(10), failures, jitter).as_secs_f64();
             assert!((wait - seconds).abs() < 1e-6, "{failures} {jitter}: {wait}");

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_push_counts_for_a_minute() {
+    fn push_counts_against_the_rate_limit_for_a_minute() {
         let mut budget = PushBudget::new(NonZero::new(3));
         budget.spend(Timestamp(1000));
         budget.spend(Timestamp(5000));
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_delays_by_a_minute_at_most() {
+    fn setting_the_clock_back_delays_a_push_by_at_most_a_minute() {
         let mut budget = PushBudget::new(NonZero::new(1));
         budget.spend(Timestamp(3_600_000));
         assert_eq!(budget.free_at(1, Timestamp(0)), Some(Timestamp(60_000)));

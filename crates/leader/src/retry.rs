@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_a_minute() {
+    fn retry_backoff_doubles_up_to_a_minute() {
         let mut retry = Retry::default();
         assert!(!retry.is_pause(Timestamp(0)));
         let pauses = [2, 4, 8, 16, 32, 60, 60].map(|seconds| seconds * 1000);

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_and_writes() {
+    fn cidr_parses_and_formats() {
         assert_eq!(cidr("10.0.0.0/08").to_string(), "10.0.0.0/8");
         for text in ["0.0.0.0/0", "10.244.0.0/16", "10.244.1.0/24", "10.0.0.7/32"] {
             assert_eq!(cidr(text).to_string(), text);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn knows_what_it_holds() {
+    fn cidr_computes_containment_overlap_and_gateway() {
         let cluster = cidr("10.244.0.0/16");
         assert!(cluster.contains(Ipv4Addr::new(10, 244, 9, 9)));
         assert!(!cluster.contains(Ipv4Addr::new(10, 245, 0, 0)));
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_of_a_pod_ends_in_its_ipv4_address() {
+    fn pod_ipv6_address_embeds_its_ipv4_address() {
         let pods: Cidr<Ipv6Addr> = "fd00:10:244::/64".parse().unwrap();
         let address = pods.embed(Ipv4Addr::new(10, 244, 1, 5));
         assert_eq!(address, "fd00:10:244::10.244.1.5".parse::<Ipv6Addr>().unwrap());

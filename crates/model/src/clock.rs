@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_is_what_the_uptime_does_not_explain() {
+    fn clock_step_is_detected_by_comparing_wall_clock_and_uptime() {
         let clocks = |now, uptime| Clocks { now: at(now), uptime: Duration::from_secs(uptime) };
         let step = |now| clocks(now, 70).step_since(clocks(5000, 10));
         assert_eq!([step(5060), step(5061), step(5059)], [None; 3]);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_time_keeps_its_age() {
+    fn stored_timestamp_keeps_its_age_across_clock_steps() {
         let age = |steps: &[(i64, i64)], stored, now| {
             let mut all = ClockSteps::default();
             steps

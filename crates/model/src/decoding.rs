@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn decoders_tell_what_to_do() {
+    fn decoding_errors_are_rewritten_with_a_suggested_fix() {
         for (message, expected) in [
             (
                 "deserializing from YAML containing more than one document is not supported",

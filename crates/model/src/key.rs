@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_one_collection_share_it() {
+    fn keys_of_the_same_kind_and_namespace_share_one_allocation() {
         let [one, other] = ["a", "b"].map(|name| Key::parse(&format!("Pod/shop/{name}")).unwrap());
         assert!(Arc::ptr_eq(&one.collection, &other.collection));
         assert_eq!(size_of::<KeyParts>(), 32);

@@ -463,7 +463,7 @@ mod tests {
 
     /// What must not happen: an object that gives other answers once its decoded view is dropped.
     #[test]
-    fn what_is_decoded_may_go_and_comes_back() {
+    fn dropped_decoded_views_are_decoded_again_on_demand() {
         let label = |object: &Object| object.meta().labels.clone().unwrap()["app"].clone();
         let word = |object: &Object| object.view::<ConfigMap>().unwrap().data.clone().unwrap();
         let whole = map();
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_the_json_has_only_with_escapes_are_kept_beside_it() {
+    fn escaped_api_version_and_uid_survive_in_a_lean_object() {
         let meta = json!({"name": "wëb", "uid": "ü\n1"});
         let value = json!({"apiVersion": "a\"b/v1", "kind": "Thing", "metadata": meta});
         let object = Object::from_value(&value).unwrap().lean();
@@ -494,7 +494,7 @@ mod tests {
 
     /// What must not happen: a uid that almost matches everywhere takes the square of its length.
     #[test]
-    fn a_long_value_is_kept_beside_the_json_without_a_search() {
+    fn long_uid_is_stored_separately_without_a_quadratic_search() {
         let uid = "a".repeat(1 << 20) + "b";
         let meta = json!({"name": "web", "uid": uid});
         let value = json!({"apiVersion": "v1", "kind": "Thing", "data": uid, "metadata": meta});
@@ -505,12 +505,12 @@ mod tests {
 
     /// With its counter, `Inner` has 32 bytes; one field more would take an allocation of 48.
     #[test]
-    fn a_lean_object_is_little_more_than_its_json() {
+    fn object_structs_stay_within_their_size_budget() {
         assert_eq!((size_of::<Inner>(), size_of::<Summary>()), (24, 56));
     }
 
     #[test]
-    fn what_somebody_else_holds_stays_as_it_is() {
+    fn dropping_decoded_views_does_not_affect_other_clones() {
         let one = map();
         let other = one.clone();
         let lean = one.lean();

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_and_a_namespace_have_their_objects_alone() {
+    fn listing_filters_by_kind_and_namespace() {
         let all = [("ConfigMap", "a"), ("ConfigMap", "ab"), ("Node", ""), ("Service", "a")];
         let all: Objects = all.iter().map(|(kind, at)| object(kind, at, "x", "")).collect();
         let maps = [None, Some("a"), Some("b")].map(|at| all.of_kind::<ConfigMap>(at).count());
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_the_objects_with_other_bytes() {
+    fn changes_since_lists_added_modified_and_removed_objects() {
         let map = |number: usize, word| object("ConfigMap", "a", &number.to_string(), word);
         let before: Objects = (0..500).map(|number| map(number, "old")).collect();
         let mut now = before.clone();

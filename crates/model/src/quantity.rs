@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_kubernetes_reads_and_rounds_up() {
+    fn quantities_parse_as_in_kubernetes_and_round_up() {
         check("100m", Some(100));
         check("0.5", Some(500));
         check("1.5", Some(1500));

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_kubectl() {
+    fn every_kubectl_selector_form_is_parsed_and_matched() {
         let web = &[("app", "web"), ("tier", "front")][..];
         check("app=web", web, true);
         check("app==web,tier=front", web, true);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_selector_is_refused() {
+    fn invalid_selectors_are_rejected() {
         for bad in ["=x", "a b", "app in web", "app foo (x)", "!", "a in (x", "n>x"] {
             assert!(Selector::parse(bad).is_err(), "{bad}");
         }

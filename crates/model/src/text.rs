@@ -156,7 +156,7 @@ mod tests {
     /// What must not happen: a file whose first rule is lost because of a byte-order mark, or that
     /// is ignored because of its encoding.
     #[test]
-    fn a_text_is_the_same_however_it_is_saved() {
+    fn utf8_and_utf16_decode_to_the_same_text_with_or_without_a_bom() {
         let text = "Grüße: 🌍\r\nzwei\r\n";
         let sixteen = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
             text.encode_utf16().flat_map(order).collect()
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_told_with_its_encoding_and_line() {
+    fn invalid_text_is_reported_with_its_encoding_and_line() {
         let error_of = |bytes: &[u8]| {
             let error = decode(bytes).unwrap_err();
             (error.line, error.to_string())

@@ -144,7 +144,7 @@ mod tests {
 
     /// Must not happen: a server takes a folder in the trash for the live data of a claim.
     #[test]
-    fn a_trashed_folder_is_read_as_it_is_written_and_never_as_a_live_one() {
+    fn trashed_volume_name_round_trips_and_never_parses_as_a_live_one() {
         let plain = "trash.local.mainstay.io/shop/data/7f3c/1000/2000".to_owned();
         let by_commit = format!("{plain}/{}..{}", "a".repeat(40), "b".repeat(40));
         for text in [&plain, &by_commit] {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_read_as_it_is_written() {
+    fn volume_directory_name_round_trips() {
         let text = "local.mainstay.io/shop/data/7f3c";
         let folder: VolumeFolder = text.parse().unwrap();
         assert_eq!((folder.claim.as_str(), folder.id.as_str()), ("data", "7f3c"));

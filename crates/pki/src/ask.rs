@@ -272,7 +272,7 @@ mod tests {
     /// What must not happen: an answer that has arrived is lost because its connection ends, so
     /// that the request is repeated.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn an_answer_wins_over_the_end_of_its_connection() {
+    async fn received_response_is_returned_even_if_the_connection_closes() {
         for _ in 0..50 {
             let whole = answer("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
             assert_eq!((whole.status, whole.body().unwrap()), (StatusCode::OK, b"ok".to_vec()));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_a_long_answer_the_beginning_is_read() {
+    async fn oversized_response_keeps_only_its_prefix() {
         let long = answer("HTTP/1.1 502 Bad\r\ncontent-length: 9\r\n\r\n123456789").await.unwrap();
         assert_eq!((long.status.as_u16(), &long.beginning[..]), (502, &b"12345678"[..]));
         assert_eq!(long.body().unwrap_err().to_string(), "the answer has more than 8 bytes");
@@ -295,7 +295,7 @@ mod tests {
 
     /// The sender of a change must know whether the change may have happened.
     #[tokio::test]
-    async fn what_was_never_sent_is_told_from_what_was_not_answered() {
+    async fn unreachable_and_unanswered_requests_give_different_errors() {
         assert!(matches!(answer("").await, Err(AskError::Unanswered(_))));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();

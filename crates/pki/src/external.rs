@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn http_is_forwarded_by_its_whole_url() {
+    async fn plain_http_is_proxied_with_an_absolute_url() {
         let (answer, heads) =
             through_proxy("http://host.test/a", &self_signed(|_| {}).0, OK, None).await;
         assert_eq!(answer.unwrap().body().unwrap(), b"ok");
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_of_the_proxy_says_what_to_change() {
+    async fn proxy_rejection_error_includes_a_hint() {
         let anchors = self_signed(|_| {}).0;
         for (response, advice) in
             [("HTTP/1.1 407 No\r\n\r\n", "login"), ("HTTP/1.1 403 No\r\n\r\n", "NO_PROXY")]

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_certificate_of_the_cluster_passes_for_the_front_proxy() {
+    async fn cluster_certificate_cannot_impersonate_the_front_proxy() {
         let [cluster, serving] = ["a", "b"].map(|id| Ca::generate(id, now()).unwrap());
         let front = FrontProxyCa::of(&cluster).unwrap();
         let (accepted, proxy) = (front.certificate().unwrap(), front.client(&verifying(&serving)));

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_key_signed_is_read_and_by_every_server() {
+    fn signed_token_verifies_on_every_server_with_the_same_key() {
         let key = TokenKey::generate().unwrap();
         let token = key.sign(CLAIMS).unwrap();
         assert_eq!(key.open(&token).as_deref(), Some(CLAIMS));
@@ -166,7 +166,7 @@ mod tests {
 
     /// External verifiers have only the public document.
     #[test]
-    fn the_public_document_verifies_a_token() {
+    fn public_jwk_verifies_a_token() {
         let key = TokenKey::generate().unwrap();
         let token = key.sign(CLAIMS).unwrap();
         let public = key.public();

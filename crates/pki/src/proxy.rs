@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_services_and_exceptions_are_reached_directly() {
+    fn loopback_cluster_services_and_no_proxy_hosts_bypass_the_proxy() {
         let exceptions =
             "Corp.test, *.lan.test,one.test:8443,10.0.0.0/8,fd00::/8,192.0.2.1,2001:db8::1";
         let some = settings(&[("HTTPS_PROXY", "p:1"), ("NO_PROXY", exceptions)]);

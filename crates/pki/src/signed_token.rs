@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_that_openssl_signed_are_read() {
+    fn tokens_signed_by_openssl_verify() {
         let keys = IssuerKeys::read(KEYS.as_bytes()).unwrap();
         let tokens: Vec<&str> = TOKENS.lines().collect();
         let algorithms: Vec<String> = tokens
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_for_other_uses_are_left_out() {
+    fn non_signing_and_unsupported_jwks_keys_are_ignored() {
         let key = TokenKey::generate().unwrap().public();
         let with = |name: &str, value: &str| {
             let mut key = key.clone();

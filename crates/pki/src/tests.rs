@@ -78,7 +78,7 @@ async fn an_expired_certificate_is_refused() {
 }
 
 #[tokio::test]
-async fn a_joiner_goes_on_only_with_the_right_hash() {
+async fn joining_client_requires_the_pinned_ca_hash() {
     let (ca, other) = (Ca::generate("a", now()).unwrap(), Ca::generate("b", now()).unwrap());
     let listener = ca.issue(&leaf("server", &[], &["server.test"]), now()).unwrap();
     let config = server(ca.certificate(), &listener, &ALPN_HTTP).unwrap();
@@ -90,7 +90,7 @@ async fn a_joiner_goes_on_only_with_the_right_hash() {
 }
 
 #[test]
-fn a_request_says_nothing_of_itself() {
+fn certificate_identity_is_set_by_the_signer_not_the_csr() {
     let ca = Ca::generate("a", now()).unwrap();
     let request = Request::new().unwrap();
     let signed = ca.sign(&request.csr, &leaf("system:node:n2", &["system:nodes"], &[]), now());
@@ -101,7 +101,7 @@ fn a_request_says_nothing_of_itself() {
 
 /// A certificate request from Go, with all groups in one set: only its public key is read.
 #[test]
-fn a_key_is_certified_in_the_terms_that_were_granted() {
+fn certificate_has_the_granted_usages_and_lifetime() {
     let ca = Ca::generate("a", now()).unwrap();
     let csr = "-----BEGIN CERTIFICATE REQUEST-----\n\
         MIH0MIGbAgEAMDkxKDAKBgNVBAoMA2RldjAKBgNVBAoMA29wczAOBgNVBAoMB29u\n\
@@ -139,7 +139,7 @@ fn a_key_is_certified_in_the_terms_that_were_granted() {
 }
 
 #[test]
-fn a_renewed_certificate_says_the_same_for_as_long() {
+fn renewed_certificate_keeps_its_identity_and_lifetime() {
     let ca = Ca::generate("a", now()).unwrap();
     let names = ["localhost", "127.0.0.1", "fd00::1"];
     let mut wanted = leaf("mainstay:server", &["mainstay:servers", "system:masters"], &names);
@@ -196,7 +196,7 @@ fn pair(issued: &CertifiedKey) -> (String, String) {
 }
 
 #[test]
-fn a_replacement_that_was_interrupted_counts() {
+fn interrupted_key_pair_replacement_yields_the_new_pair() {
     let dir = tempfile::tempdir().unwrap();
     let keys = KeyFiles::new(dir.path());
     let ca = Ca::generate("a", now()).unwrap();
@@ -243,7 +243,7 @@ fn a_pair_may_be_read_while_it_is_replaced() {
 
 /// What must not happen: another user of the machine can read the keys, or the Secrets in the log.
 #[test]
-fn a_folder_is_closed_also_when_it_was_open() {
+fn private_dir_tightens_existing_permissions() {
     use std::{os::unix::fs::PermissionsExt, path::Path};
     let top = tempfile::tempdir().unwrap();
     let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o7777;
@@ -268,7 +268,7 @@ fn a_folder_is_closed_also_when_it_was_open() {
 /// What must not happen while the CA is replaced: two machines that refuse each other, or a server
 /// that takes a machine for one that accepts the new CA when it does not.
 #[tokio::test]
-async fn with_both_cas_accepted_each_certificate_counts() {
+async fn certificates_of_both_cas_are_accepted_during_rotation() {
     let [old, new] = ["a", "b"].map(|name| Ca::generate(name, now()).unwrap());
     let both = format!("{}{}", old.certificate(), new.certificate());
     let hashes = [old.hash().unwrap(), new.hash().unwrap()];
@@ -291,7 +291,7 @@ async fn with_both_cas_accepted_each_certificate_counts() {
 }
 
 #[tokio::test]
-async fn a_machine_shows_which_cas_it_accepts() {
+async fn client_presents_the_cas_it_trusts() {
     let [old, new] = ["a", "b"].map(|name| Ca::generate(name, now()).unwrap());
     let both = format!("{}{}", old.certificate(), new.certificate());
     let listener = old.issue(&leaf("server", &[], &["server.test"]), now()).unwrap();
@@ -312,7 +312,7 @@ async fn a_machine_shows_which_cas_it_accepts() {
 }
 
 #[test]
-fn only_owners_of_the_cas_key_read_what_is_sealed() {
+fn sealed_data_decrypts_only_with_the_ca_key() {
     let [ca, other] = ["a", "a"].map(|name| Ca::generate(name, now()).unwrap());
     let sealed = ca.seal(b"secret").unwrap();
     let same = Ca::from_pem(ca.certificate(), ca.key()).unwrap();
@@ -329,7 +329,7 @@ fn only_owners_of_the_cas_key_read_what_is_sealed() {
 
 /// What must not happen: after a crash, the CA's key has no certificate.
 #[test]
-fn a_ca_is_replaced_whole_or_not_at_all() {
+fn ca_replacement_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
     let keys = KeyFiles::new(dir.path());
     let [old, new] = ["a", "b"].map(|name| Ca::generate(name, now()).unwrap());

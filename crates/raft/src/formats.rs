@@ -114,7 +114,7 @@ mod tests {
 
     /// Must not happen: a server gets entries that it cannot read, because another server is newer.
     #[test]
-    fn the_oldest_member_decides() {
+    fn log_format_is_limited_by_the_oldest_member() {
         let mut answers = Answers::default();
         assert_eq!(answers.newest([], 3), 3, "a single server");
         assert_eq!(answers.newest([2], 3), FORMAT_MIN, "nobody has answered");

@@ -166,7 +166,7 @@ mod tests {
 
     /// Must not happen: a key that somebody still needs is gone.
     #[test]
-    fn older_keys_become_comments_once_the_newest_is_in_use() {
+    fn older_keys_are_commented_out_once_the_newest_is_in_use() {
         let (first, second) = ("0f".repeat(32), "a0".repeat(32));
         let text = format!("# about\n{first}\n{second}\n");
         assert_eq!(marked(&text, |_| false), None, "it was added a moment ago");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_file_is_made() {
+    fn key_file_is_generated_only_when_not_user_supplied() {
         let dir = tempfile::tempdir().unwrap();
         let own = KeyFile { path: dir.path().join("pki/log.key"), is_own: true };
         let keys = own.open().unwrap();

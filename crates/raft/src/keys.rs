@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_read_only_whole_at_its_place_and_with_its_key() {
+    fn decryption_requires_intact_ciphertext_its_log_position_and_its_key() {
         let own = keys(&[1]);
         for text in [&b""[..], b"a Secret", &[7; 70_000]] {
             let message = own.encrypt(&[4, 2], text).unwrap();
@@ -270,7 +270,7 @@ mod tests {
 
     /// Must not happen: two texts with the same key and nonce, which together say what is in them.
     #[test]
-    fn no_two_messages_share_their_head() {
+    fn encryption_never_reuses_a_nonce() {
         let own = keys(&[1]);
         let heads = |keys: &Keys| -> Vec<Vec<u8>> {
             (0..100).map(|_| keys.encrypt(&[], b"same").unwrap()[..HEAD_BYTES].to_vec()).collect()
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_key_writes_once_encryption_is_on() {
+    fn newest_key_encrypts_once_encryption_is_enabled() {
         let keys = Keys::new("log.key".into(), &[[1; 32]]).unwrap();
         assert_eq!((keys.encrypt(&[], b"x"), keys.current()), (None, None));
         keys.turn_on();

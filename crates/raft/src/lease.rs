@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_voter_with_the_shortest_timeout_decides() {
+    fn lease_is_limited_by_the_shortest_voter_timeout() {
         let holds = VoteHolds::default();
         let lease = |own: u64, voters: &[NodeId]| {
             holds.lease(Duration::from_millis(own), voters.iter().copied()).as_millis()

@@ -416,7 +416,7 @@ mod tests {
     /// What must not happen: a write that may have been committed is reported as failed, and
     /// repeated.
     #[test]
-    fn an_entry_that_another_leader_may_have_is_not_called_failed() {
+    fn discarded_entry_has_an_unknown_outcome_not_a_failure() {
         let of = |error| not_written(RaftError::APIError(error));
         let forward = ForwardToLeader::empty;
         assert!(of(ClientWriteError::ForwardToLeader(forward())).is_ok(), "it was not written");

@@ -79,7 +79,7 @@ mod tests {
     type Row<'a> = (&'a str, Vec<(u64, u64)>, &'a [u64], &'a [u64]);
 
     #[test]
-    fn only_a_disk_that_stays_slow_is_slow() {
+    fn disk_is_flagged_slow_only_after_sustained_latency() {
         let all = |from: u64, to: u64, step: usize, ms: u64| -> Vec<(u64, u64)> {
             (from..to).step_by(step).map(|second| (second, ms)).collect()
         };

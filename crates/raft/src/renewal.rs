@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_covers_the_entries_before_they_go() {
+    fn entries_are_purged_only_after_a_snapshot_covers_them() {
         assert_eq!(next(None, Some(7), Some(9)), Step::Nothing);
         assert_eq!(next(Some(8), None, Some(9)), Step::Snapshot);
         assert_eq!(next(Some(8), Some(7), Some(9)), Step::Snapshot);

@@ -55,7 +55,7 @@ mod tests {
 
     /// What must not happen: a log line for each heartbeat without an answer.
     #[test]
-    fn a_server_that_falls_silent_is_told_of_once() {
+    fn peer_reachability_change_is_reported_once() {
         let mut silent = BTreeSet::new();
         let mut look = |seconds: [u64; 2]| {
             let silence = seconds.map(Duration::from_secs).into_iter().zip(2..);

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn append_answers_of_older_versions_keep_their_form() {
+    fn append_response_stays_wire_compatible_with_older_versions() {
         let responses = || {
             let partial = AppendEntriesResponse::PartialSuccess(Some(LogId::new_term_index(2, 7)));
             let higher = AppendEntriesResponse::HigherVote(Vote::new(3, u64::MAX));

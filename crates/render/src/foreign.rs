@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_other_programs_are_known_without_a_list() {
+    fn non_kubernetes_files_are_detected_by_their_content() {
         for (path, text) in [
             ("compose.yaml", "services:\n  web: {image: 'web:1', kind: x}\nvolumes: {data: {}}\n"),
             ("package.json", r#"{"name": "shop", "version": "1.0.0", "scripts": {"test": "x"}}"#),
@@ -128,7 +128,7 @@ mod tests {
 
     /// What must not happen: a manifest is ignored because of a typing mistake.
     #[test]
-    fn a_manifest_with_a_slip_is_none_of_another_program() {
+    fn manifest_with_a_typo_is_not_treated_as_a_non_kubernetes_file() {
         let rest = "metadata: {labels: {a: b}}\nspec: {}\n";
         for start in [
             "apiversion: v1\n",

@@ -98,7 +98,7 @@ spec:
     /// must therefore be left out of the digest, unless the author wrote it. The second column does
     /// not depend on defaults.
     #[test]
-    fn manifests_keep_their_hashes() {
+    fn manifest_hashes_are_stable_across_releases() {
         let file = render_file("a.yaml", MANIFESTS.as_bytes());
         assert_eq!(file.problems, []);
         let line = |found: &crate::FileObject| {
@@ -165,7 +165,7 @@ spec: {schedule: "0 3 * * *", jobTemplate: {spec: {template: {spec: {restartPoli
     }
 
     #[test]
-    fn only_what_the_author_wrote_counts() {
+    fn manifest_hash_ignores_formatting_and_comments() {
         let hash = |text: &str| {
             let file = render_file("a.yaml", text.as_bytes());
             assert_eq!(file.problems, []);

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_read_as_those_of_git() {
+    fn ignore_rules_follow_gitignore_syntax() {
         let check = |rules: &str, path: &str, is_read: bool| {
             assert_eq!(
                 Ignore::parse(rules.as_bytes()).is_manifest(path),
@@ -144,7 +144,7 @@ mod tests {
     /// What must not happen: a rule is lost because of the encoding in which an editor saves the
     /// file.
     #[test]
-    fn rules_count_however_they_are_saved() {
+    fn ignore_file_is_read_with_crlf_bom_or_utf16() {
         let text = "compose.yaml\r\n";
         let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for saved in [

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_recognised_and_a_stranger_is_not() {
+    fn nearest_name_is_suggested_for_typos_but_not_for_unrelated_words() {
         let names: Vec<String> =
             ["replicas", "selector", "strategy", "template"].map(str::to_owned).into();
         for (wrong, right) in [

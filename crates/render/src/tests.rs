@@ -48,7 +48,7 @@ spec:
 ";
 
 #[test]
-fn documents_lists_and_json_of_one_commit() {
+fn multi_document_yaml_lists_and_json_are_rendered() {
     check(
         &[
             (
@@ -81,7 +81,7 @@ fn documents_lists_and_json_of_one_commit() {
 }
 
 #[test]
-fn every_problem_has_its_line() {
+fn every_error_is_reported_with_its_line() {
     check(
         &[(
             "web.yaml",
@@ -156,7 +156,7 @@ metadata: {generateName: x-}
 
 /// The API accepts a kind whose controller does not exist yet; Git refuses it.
 #[test]
-fn kinds_without_a_controller_are_refused_by_name() {
+fn unsupported_kinds_are_rejected_by_name() {
     check(
         &[(
             "shop.yaml",
@@ -265,7 +265,7 @@ spec:
 ";
 
 #[test]
-fn objects_of_custom_kinds_are_judged_by_their_definition() {
+fn custom_resources_are_validated_against_their_crd() {
     let plum = |name: &str, rest: &str| {
         format!("apiVersion: fruit.example/v1\nkind: Plum\nmetadata: {{name: {name}}}\n{rest}---\n")
     };
@@ -310,7 +310,7 @@ fn objects_of_custom_kinds_are_judged_by_their_definition() {
 /// Not all groups below k8s.io belong to Kubernetes itself: Gateway API, snapshots and others are
 /// custom.
 #[test]
-fn a_group_below_k8s_io_may_be_defined_like_any_other() {
+fn crd_may_define_a_group_under_k8s_io() {
     let definition = PLUMS
         .replace("metadata: {name: plums.fruit.example}", "metadata:\n  name: plums.fruit.x-k8s.io")
         .replace("fruit.example", "fruit.networking.k8s.io")
@@ -341,7 +341,7 @@ fn a_group_below_k8s_io_may_be_defined_like_any_other() {
 }
 
 #[test]
-fn what_yaml_itself_forbids() {
+fn yaml_errors_and_duplicate_keys_are_reported_with_their_line() {
     check(
         &[
             (
@@ -377,7 +377,7 @@ fn what_yaml_itself_forbids() {
 /// A SealedSecret becomes the Secret that its controller would make, still sealed; in a cluster
 /// with the controller's definition, it is left to the controller.
 #[test]
-fn sealed_secrets_are_secrets_where_nobody_else_makes_them() {
+fn sealed_secret_renders_as_a_secret_unless_its_crd_is_present() {
     let whole = |spec: &str| {
         let text = format!(
             "apiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nmetadata: {{name: a}}\nspec: {spec}\n"
@@ -434,7 +434,7 @@ fn sealed_secrets_are_secrets_where_nobody_else_makes_them() {
 /// Of a repeated key the last value counts, as in kubectl, with a warning. In a sealed file a
 /// repeated key is an error.
 #[test]
-fn of_a_key_that_stands_twice_the_last_one_counts() {
+fn duplicate_key_warns_and_the_last_value_wins() {
     let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  a: one\n  a: two\n";
     let result = render_file("a.yaml", text.as_bytes());
     assert_eq!(result.problems, []);
@@ -448,7 +448,7 @@ fn of_a_key_that_stands_twice_the_last_one_counts() {
 }
 
 #[test]
-fn an_object_may_be_written_once() {
+fn object_defined_twice_is_rejected() {
     let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
     check(
         &[("a.yaml", map), ("b.yaml", map)],
@@ -460,7 +460,7 @@ fn an_object_may_be_written_once() {
 }
 
 #[test]
-fn live_namespaces_count() {
+fn namespace_that_exists_only_in_the_cluster_is_accepted() {
     let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: shop}\n";
     let file = render_file("a.yaml", map.as_bytes());
     let options = Options { live_namespaces: ["shop".to_owned()].into() };
@@ -471,7 +471,7 @@ fn live_namespaces_count() {
 /// Exports of live objects may be committed: fields that the cluster wrote are dropped, and change
 /// no digest.
 #[test]
-fn exports_render_like_what_was_written() {
+fn server_managed_fields_do_not_change_the_digest() {
     let plain = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
     let export = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: default, uid: u, \
                   resourceVersion: \"7\", creationTimestamp: \"2026-01-01T00:00:00Z\"}\n";
@@ -496,7 +496,7 @@ fn hostile(name: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn hostile_files_are_problems_soon() {
+fn pathological_files_are_rejected_quickly() {
     let mut bomb = String::from("a0: &a0 [x,x,x,x,x,x,x,x,x]\n");
     for i in 1..12 {
         let before = format!("*a{}", i - 1);
@@ -528,7 +528,7 @@ fn hostile_files_are_problems_soon() {
 }
 
 #[test]
-fn problems_of_one_file_are_bounded() {
+fn errors_per_file_are_capped_at_100() {
     let bad = "metadata: {name: a}\n---\n".repeat(500);
     let result = render_file("a.yaml", bad.as_bytes());
     assert_eq!(result.problems.len(), 101);
@@ -555,7 +555,7 @@ fn prune(
 }
 
 #[test]
-fn data_that_go_with_an_object_are_asked_about() {
+fn pruning_an_object_with_data_needs_approval() {
     let keys: Vec<Key> = keys(&["StatefulSet.apps/a/db"]).into_iter().collect();
     let guard = |with_data: &[Key]| {
         let with_data = with_data.iter().map(|key| (key.clone(), "all it holds".into())).collect();
@@ -568,7 +568,7 @@ fn data_that_go_with_an_object_are_asked_about() {
 }
 
 #[test]
-fn pruning_asks_before_it_takes_much() {
+fn pruning_a_namespace_needs_approval_and_an_empty_tree_never_prunes() {
     let live = keys(&["ConfigMap/a/1", "ConfigMap/a/2", "Pod/a/3", "Namespace//a"]);
     let guard = |wanted: &[&str], trailers: &[(&str, &str)]| {
         let trailers: Vec<(String, String)> =
@@ -595,7 +595,7 @@ fn pruning_asks_before_it_takes_much() {
 }
 
 #[test]
-fn pruning_is_approved_in_a_persons_words() {
+fn prune_approved_trailer_accepts_common_forms_of_yes() {
     let live = keys(&["Namespace//a", "Namespace//b"]);
     let guard = |answer: &str| {
         let trailers = [("Prune-Approved".to_owned(), answer.to_owned())];
@@ -613,7 +613,7 @@ fn pruning_is_approved_in_a_persons_words() {
 }
 
 #[test]
-fn pruning_a_large_share_waits() {
+fn pruning_more_than_half_of_the_objects_is_refused() {
     let live: BTreeSet<Key> =
         (0..20).map(|i| Key::new(GroupKind::new("", "ConfigMap"), "a", &i.to_string())).collect();
     let kept = |n: usize| live.iter().take(n).cloned().collect::<BTreeSet<_>>();
@@ -625,7 +625,7 @@ fn pruning_a_large_share_waits() {
 }
 
 #[test]
-fn ignore_rules() {
+fn ignore_rules_and_file_names_decide_what_is_a_manifest() {
     let ignore = Ignore::parse(b"# c\nvalues*.yaml\n/charts/x\nci/\n");
     for (path, read) in [
         ("a.yaml", true),
@@ -654,14 +654,14 @@ proptest! {
 
     /// Every input gives a result.
     #[test]
-    fn any_bytes_have_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn arbitrary_bytes_render_without_panicking(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         let result = render_file("a.yaml", &bytes);
         prop_assert!(result.problems.len() <= 101);
     }
 
     /// A manifest with damaged bytes reaches more of the code than random bytes.
     #[test]
-    fn any_damage_has_an_answer(
+    fn corrupted_manifest_renders_without_panicking(
         at in 0..WEB.len(),
         cut in 0..20usize,
         put in "[-:{}\\[\\]&*!|>'\"%@`a0 \n\t]{0,6}",
@@ -675,7 +675,7 @@ proptest! {
 
     /// Manifests that are updated file by file equal manifests that are built at once.
     #[test]
-    fn a_picture_follows_its_files(
+    fn incrementally_updated_manifests_equal_a_full_rebuild(
         steps in proptest::collection::vec((0..6usize, proptest::option::of(0..8usize)), 1..24),
     ) {
         let (mut manifests, mut last) = (Manifests::default(), std::collections::BTreeMap::new());
@@ -731,7 +731,7 @@ fn variant(number: usize) -> String {
 }
 
 #[test]
-fn a_file_that_says_no_replicas_leaves_them_open() {
+fn manifest_without_replicas_leaves_them_unmanaged() {
     let text = |kind: &str, spec: &str| {
         format!(
             "apiVersion: apps/v1\nkind: {kind}\nmetadata: {{name: web}}\nspec:\n{spec}  selector: \

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_due_once_it_is_quiet_and_never_later_than_the_longest_wait() {
+    fn status_push_is_debounced_up_to_a_maximum_delay() {
         let (mut cluster, mut burst) = shown();
         assert_eq!(burst.due(), None);
         cluster.node("n2");
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_while_the_branch_is_written_is_a_burst_of_its_own() {
+    fn changes_during_a_status_push_start_a_new_debounce_period() {
         let (mut cluster, mut burst) = shown();
         cluster.node("n2");
         burst.see(cluster.state.view(), at(0));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_file_neither_begins_a_burst_nor_prolongs_it() {
+    fn changes_without_a_status_file_do_not_affect_the_debounce() {
         let (mut cluster, mut burst) = shown();
         let event = |cluster: &mut Cluster| {
             let regarding = testutil::key("Deployment.apps/shop/web");
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_is_told_with_what_it_speaks_of_and_a_refusal_at_once() {
+    fn git_note_is_debounced_but_refused_and_held_commits_are_pushed_early() {
         let (mut cluster, mut burst) = shown();
         let second = CommitName::parse(SECOND).unwrap();
         let mut note = |cluster: &mut Cluster, state: &str, now: i64| {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn before_the_first_commit_only_a_refusal_is_told() {
+    fn before_the_first_commit_only_a_queued_git_note_triggers_a_push() {
         let mut cluster = Cluster::empty();
         let mut burst = Burst::default();
         burst.see(cluster.state.view(), at(0));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_finds_what_is_still_to_be_shown() {
+    fn new_leader_schedules_a_push_for_unpublished_status() {
         let cluster = Cluster::web();
         let mut burst = Burst::default();
         burst.see(cluster.state.view(), at(0));

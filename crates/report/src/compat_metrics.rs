@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_cluster_in_the_words_of_both() {
+    fn healthy_cluster_is_exported_as_flux_and_argo_cd_metrics() {
         let cluster = Cluster::web();
         check(
             &flux(cluster.state.view()),
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_under_way_or_unreachable_is_told() {
+    fn metrics_reflect_refused_and_progressing_commits_and_unreachable_sources() {
         let mut cluster = Cluster::web();
         cluster.refuse();
         check(
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_held_commit_suspends_and_is_no_failure() {
+    fn frozen_commit_is_exported_as_suspended_and_not_as_failed() {
         let mut cluster = Cluster::web();
         let hold = json!({ "freeze": "holidays", "untilAt": START + 9_000_000, "reason": "x" });
         let record = Cluster::record(SECOND, &json!({ "state": "Held", "hold": hold }));
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_cluster_says_nothing() {
+    fn empty_cluster_exports_no_metrics() {
         let cluster = Cluster::empty();
         assert_eq!(flux(cluster.state.view()), []);
         assert_eq!(argocd(cluster.state.view()), []);

@@ -347,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_difference_names_objects_and_fields_but_no_secret() {
+    fn diff_lists_objects_and_fields_and_redacts_secrets() {
         let object = |kind: &str, name: &str, value: &str| {
             let value = serde_json::json!({
                 "apiVersion": "v1", "kind": kind, "metadata": { "name": name, "namespace": "a" },
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_is_not_shown_as_if_it_were_plain() {
+    fn diff_masks_encrypted_values() {
         let value = |text: &str| Some(Value::from(text));
         let (old, new) = (value("plain"), value("ENC[AES256_GCM,data:x,iv:y,tag:z,type:str]"));
         let mut change = FieldChange { path: "data.k".into(), old, new };

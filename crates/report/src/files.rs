@@ -612,7 +612,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_the_longest_names_can_be_checked_out_and_are_read_back() {
+    fn status_file_paths_of_the_longest_names_are_valid_and_recognized() {
         let name = "a".repeat(253);
         let service = Subject::Object(Key::of::<Service>("lab", &name));
         for subject in [service, Subject::Node(NodeName::new(name.as_str()))] {

@@ -158,7 +158,7 @@ fn an_ingress_needs_a_service_with_its_port_and_an_endpoint() {
 }
 
 #[test]
-fn an_ingress_that_denies_requests_says_why() {
+fn ingress_that_denies_requests_reports_the_reason() {
     let mut cluster = cluster();
     let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
     let status = json!({ "loadBalancer": { "ingress": [{ "ip": "10.0.0.1" }] } });
@@ -196,7 +196,7 @@ fn an_ingress_that_denies_requests_says_why() {
 }
 
 #[test]
-fn an_ingress_that_leads_to_another_namespace_asks_for_a_grant() {
+fn ingress_backend_in_another_namespace_needs_a_reference_grant() {
     let mut cluster = cluster();
     let spec = json!({ "type": "ExternalName", "externalName": "web.bank.svc.cluster.local" });
     cluster.put(&object("v1", "Service", "alias", spec, json!({})));
@@ -211,7 +211,7 @@ fn an_ingress_that_leads_to_another_namespace_asks_for_a_grant() {
 }
 
 #[test]
-fn a_confined_namespace_that_may_take_any_address_is_listed() {
+fn pod_security_namespace_without_an_external_ip_allowlist_is_reported() {
     let mut cluster = cluster();
     for (annotations, count) in [(json!({}), 1), (json!({ kinds::ALLOWED_EXTERNAL_IPS: "" }), 0)] {
         let labels = json!({ "pod-security.kubernetes.io/enforce": "baseline" });
@@ -236,7 +236,7 @@ fn an_auth_url_names_its_missing_service() {
 
 /// The Service `kubernetes` is like this.
 #[test]
-fn a_service_without_a_selector_has_the_endpoints_of_its_label() {
+fn service_without_a_selector_uses_endpoint_slices_with_its_name_label() {
     let mut cluster = cluster();
     let spec = json!({ "ports": [{ "port": 443 }] });
     cluster.put(&object("v1", "Service", "api", spec, json!({})));
@@ -260,7 +260,7 @@ fn a_service_without_a_selector_has_the_endpoints_of_its_label() {
 }
 
 #[test]
-fn a_node_under_pressure_is_named_and_stays_ready() {
+fn node_under_pressure_is_reported_and_stays_ready() {
     let mut cluster = cluster();
     let mut node = cluster
         .state
@@ -280,7 +280,7 @@ fn a_node_under_pressure_is_named_and_stays_ready() {
 }
 
 #[test]
-fn a_cron_job_is_faulty_until_a_run_succeeds_after_the_failed_one() {
+fn cron_job_is_unhealthy_until_a_later_run_succeeds() {
     let mut cluster = cluster();
     put_failed_run(&mut cluster, "2026-11-20T00:00:00Z");
     expect![[r#"
@@ -369,7 +369,7 @@ fn the_binding_of_a_claim_is_not_a_difference() {
 }
 
 #[test]
-fn a_plan_tells_deleted_pods_from_replaced_ones() {
+fn plan_distinguishes_deleted_pods_from_replaced_ones() {
     let names = |all: &[&str]| all.iter().map(|name| format!("shop/{name}")).collect();
     let report = PlanReport {
         added: vec![ObjectLine { object: "StatefulSet shop/pg".into(), ..ObjectLine::default() }],

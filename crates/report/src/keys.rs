@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replacement_says_its_step_and_whom_it_waits_for() {
+    fn ca_rotation_status_shows_its_step_and_what_it_waits_for() {
         let idle = KeysReport {
             ca: "sha256:1f".into(),
             ca_until: "2036-01-01T00:00:00Z".into(),

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_says_what_would_still_fit() {
+    fn node_report_counts_how_many_more_pods_would_fit() {
         let cluster = Cluster::web();
         let report = node_report(cluster.state.view(), "n1").unwrap();
         let lines: Vec<_> =

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_hears_its_own_words() {
+    fn notification_payloads_use_the_format_of_each_provider() {
         let cluster = Cluster::web();
         let mut text = String::new();
         for state in [
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_fits() {
+    fn description_is_truncated_to_the_maximum_length() {
         assert_eq!(described(&notice_of(CommitState::Healthy, "")), "Healthy");
         let long = described(&notice_of(CommitState::Degraded, &"é".repeat(500)));
         assert_eq!(long.chars().count(), DESCRIPTION_CHARS_MAX);

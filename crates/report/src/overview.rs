@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_overview_has_every_workload_once_and_what_is_not_healthy() {
+    fn overview_lists_each_workload_once_and_other_unhealthy_objects() {
         let mut cluster = Cluster::web();
         cluster.endpoints(&["10.244.0.10"]);
         let seen = overview(cluster.state.view(), LogFacts::default()).at(Timestamp(START));

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_says_the_verdict_the_plan_and_for_what_it_holds() {
+    fn plan_note_contains_verdict_plan_base_commit_and_cluster() {
         let line =
             |object: &str| ObjectLine { object: object.into(), file: "a.yaml".into(), line: 3 };
         let report = PlanReport {
@@ -170,7 +170,7 @@ mod tests {
     /// What must not happen: a note of any length, a note that is cut inside a character, or a note
     /// without the commit and the cluster that it is for.
     #[test]
-    fn a_note_is_bounded_and_keeps_its_last_lines() {
+    fn long_plan_note_is_truncated_and_keeps_its_trailers() {
         let line =
             |i: usize| ObjectLine { object: format!("ConfigMap é/{i}"), ..ObjectLine::default() };
         let report = PlanReport { added: (0..9000).map(line).collect(), ..PlanReport::default() };

@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_short() {
+    fn cpu_and_memory_quantities_are_formatted_compactly() {
         let all = [0, 50, 150, 1000, 2500, 64_000].map(cores);
         assert_eq!(all, ["0", "0.05", "0.15", "1", "2.5", "64"]);
         let all = [0, 900, 48 << 20, 1536 << 20, 24105 << 20, 300 << 30].map(bytes);

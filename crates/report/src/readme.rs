@@ -198,7 +198,7 @@ mod tests {
 
     /// Everybody who can commit chooses subjects, names and messages.
     #[test]
-    fn what_is_shown_is_no_markup() {
+    fn markdown_and_html_are_escaped_in_table_cells() {
         for (text, shown) in [
             ("<script>alert(1)</script>", "&lt;script>alert(1)&lt;/script>"),
             ("[here](javascript:alert(1))", "\\[here\\](javascript:alert(1))"),

@@ -360,7 +360,7 @@ mod tests {
     const RBAC: &str = "rbac.authorization.k8s.io/v1";
 
     #[test]
-    fn what_is_open_is_named_with_the_way_to_close_it() {
+    fn security_report_lists_each_finding_with_its_remediation() {
         let mut cluster = Cluster::web();
         let role = |name: &str| json!({ "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name });
         let ann =
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limited_source_without_an_account_is_named() {
+    fn restricted_source_without_a_service_account_is_reported() {
         let mut cluster = Cluster::web();
         for (name, account) in [("open", None), ("closed", Some("shop/ci"))] {
             let url = "https://example.org/team.git";
@@ -422,7 +422,7 @@ mod tests {
 
     /// Must not happen: a cluster that did all that is asked for is still called open.
     #[test]
-    fn a_closed_cluster_has_no_line() {
+    fn hardened_cluster_has_no_security_findings() {
         let cluster = Cluster::empty();
         assert_eq!(shown(&cluster, true), "");
         let mut cluster = Cluster::web();

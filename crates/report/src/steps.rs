@@ -125,12 +125,12 @@ mod tests {
     }
 
     #[test]
-    fn a_time_has_its_milliseconds() {
+    fn timestamp_is_formatted_with_milliseconds() {
         assert_eq!(exact_moment(1_795_219_200_045), "2026-11-21T00:00:00.045Z");
     }
 
     #[test]
-    fn a_commit_shows_where_it_is() {
+    fn commit_steps_show_the_current_stage() {
         let times = json!({ "seenAt": 2, "admittedAt": 3, "scheduledAt": 4 });
         assert_eq!(
             words(json!({ "state": "Progressing", "timings": times })),

@@ -28,7 +28,7 @@ fn paths(files: &StatusFiles) -> Vec<String> {
 }
 
 #[test]
-fn status_says_commit_state_counts_and_nodes_and_hides_credentials() {
+fn status_shows_commit_state_counts_and_nodes_and_hides_credentials() {
     let mut cluster = Cluster::web();
     cluster.endpoints(&["10.244.0.2", "10.244.0.3"]);
     expect![[r#"
@@ -95,7 +95,7 @@ fn status_says_commit_state_counts_and_nodes_and_hides_credentials() {
 }
 
 #[test]
-fn status_speaks_of_a_refused_commit_and_names_the_one_that_runs() {
+fn status_shows_both_the_refused_and_the_running_commit() {
     let mut cluster = Cluster::web();
     cluster.refuse();
     let report = status(cluster.state.view(), facts());
@@ -110,7 +110,7 @@ fn status_speaks_of_a_refused_commit_and_names_the_one_that_runs() {
 }
 
 #[test]
-fn an_empty_cluster_has_a_status_and_a_page() {
+fn empty_cluster_has_a_status_report_and_a_readme() {
     let cluster = Cluster::empty();
     let report = status(cluster.state.view(), facts());
     assert_eq!((report.commit, report.state, report.running), (None, None, None));
@@ -120,7 +120,7 @@ fn an_empty_cluster_has_a_status_and_a_page() {
 }
 
 #[test]
-fn the_first_commit_ends_what_an_earlier_cluster_wrote() {
+fn first_commit_replaces_the_status_files_of_a_previous_cluster() {
     let mut cluster = Cluster::empty();
     let source = |commit: &str| {
         json!({ "apiVersion": "mainstay.io/v1", "kind": "GitSource", "metadata": { "name": "main" },
@@ -137,7 +137,7 @@ fn the_first_commit_ends_what_an_earlier_cluster_wrote() {
 }
 
 #[test]
-fn the_status_branch_shows_every_object_git_owns_and_nothing_of_a_secret() {
+fn status_branch_shows_every_git_managed_object_but_no_secret_values() {
     let mut cluster = Cluster::web();
     cluster.endpoints(&["10.244.0.2", "10.244.0.3"]);
     let files = status_branch(cluster.state.view(), Revision(0));
@@ -308,7 +308,7 @@ fn the_status_branch_shows_every_object_git_owns_and_nothing_of_a_secret() {
 }
 
 #[test]
-fn a_change_touches_only_the_files_it_concerns() {
+fn change_rewrites_only_the_affected_status_files() {
     let mut cluster = Cluster::web();
     let since = cluster.state.view().revision();
     let touched = |cluster: &Cluster| paths(&status_branch(cluster.state.view(), since));
@@ -328,7 +328,7 @@ fn a_change_touches_only_the_files_it_concerns() {
 
 /// Only changes that the status branch would show count as lag; Events alone do not.
 #[test]
-fn the_lag_of_the_branch_counts_what_it_would_show() {
+fn status_branch_lag_counts_only_changes_that_it_would_show() {
     let mut cluster = Cluster::web();
     let lag = |cluster: &Cluster| files::unexported(cluster.state.view());
     cluster.run(state::Command::Exported(cluster.state.view().revision()));
@@ -351,7 +351,7 @@ fn the_lag_of_the_branch_counts_what_it_would_show() {
 
 /// Step by step exports and one full export give the same tree.
 #[test]
-fn steps_and_a_whole_pass_give_the_same_tree() {
+fn incremental_and_full_exports_give_the_same_tree() {
     let mut cluster = Cluster::web();
     let mut tree = status_branch(cluster.state.view(), Revision(0)).files;
     let steps: [fn(&mut Cluster); 6] = [
@@ -383,7 +383,7 @@ fn steps_and_a_whole_pass_give_the_same_tree() {
 }
 
 #[test]
-fn a_status_commit_says_one_line_for_a_change_of_state() {
+fn status_commit_message_has_one_line_per_state_change() {
     let mut cluster = Cluster::web();
     let since = cluster.state.view().revision();
     cluster.adopt(SECOND, Some(FIRST), 3, "web:2");
@@ -427,7 +427,7 @@ fn a_status_commit_says_one_line_for_a_change_of_state() {
 }
 
 #[test]
-fn a_note_says_what_became_of_a_commit() {
+fn git_note_reports_the_outcome_of_a_commit() {
     let mut cluster = Cluster::web();
     cluster.refuse();
     let note_on = |id| note(cluster.state.view(), &CommitId::parse(id).unwrap());
@@ -455,7 +455,7 @@ fn a_note_says_what_became_of_a_commit() {
 }
 
 #[test]
-fn why_walks_from_the_container_to_the_author() {
+fn why_traces_a_container_to_its_commit_and_author() {
     let cluster = Cluster::web();
     let none = |_: &model::Object| Vec::new();
     let steps = why(cluster.state.view(), &key("Pod/shop/web-1-0"), &none).unwrap();
@@ -484,7 +484,7 @@ fn why_walks_from_the_container_to_the_author() {
 }
 
 #[test]
-fn why_names_the_policy_between_two_pods() {
+fn why_names_the_network_policy_that_blocks_a_connection() {
     let mut cluster = Cluster::web();
     let view = cluster.state.view().clone();
     let [one, other] = ["Pod/shop/web-1-0", "Pod/shop/web-1-1"].map(|pod| view.object(&key(pod)));
@@ -543,7 +543,7 @@ fn a_connection_is_allowed_when_one_family_of_addresses_is() {
 
 /// A thousand nodes with the same reason share one line.
 #[test]
-fn why_counts_nodes_that_say_the_same() {
+fn why_groups_nodes_with_the_same_reason() {
     let mut cluster = Cluster::web();
     cluster.pod("web-1", "web-1-9", None, unscheduled_status());
     let verdict = |node: String, reason: &str| NodeVerdict { node, reason: reason.into() };
@@ -561,7 +561,7 @@ fn why_counts_nodes_that_say_the_same() {
 }
 
 #[test]
-fn why_says_node_by_node_what_a_pod_waits_for() {
+fn why_lists_per_node_reasons_for_a_pending_pod() {
     let mut cluster = Cluster::web();
     cluster.pod("web-1", "web-1-9", None, unscheduled_status());
     let view = cluster.state.view().clone();
@@ -614,7 +614,7 @@ fn history_puts_the_newest_first() {
 }
 
 #[test]
-fn a_plan_names_fields_places_and_pods_and_hides_secrets() {
+fn plan_lists_changed_fields_with_file_and_line_and_redacts_secrets() {
     let cluster = Cluster::web();
     let mut new = desired(&CommitId::parse(SECOND).unwrap(), 3, "web:2");
     let gone = [new.remove(1).object.key().clone()];
@@ -663,7 +663,7 @@ fn a_plan_names_fields_places_and_pods_and_hides_secrets() {
 }
 
 #[test]
-fn a_plan_of_what_runs_is_empty() {
+fn plan_of_unchanged_manifests_is_empty() {
     let cluster = Cluster::web();
     let same = desired(&CommitId::parse(SECOND).unwrap(), 2, "web:1");
     let report = diff(cluster.state.view(), &same, &[]);
@@ -671,7 +671,7 @@ fn a_plan_of_what_runs_is_empty() {
 }
 
 #[test]
-fn samples_follow_the_list_and_no_series_comes_twice() {
+fn metric_samples_have_expected_values_and_no_duplicate_series() {
     let mut cluster = Cluster::web();
     cluster.refuse();
     cluster.pod("web-1", "web-1-9", None, unscheduled_status());
@@ -695,7 +695,7 @@ fn samples_follow_the_list_and_no_series_comes_twice() {
 }
 
 #[test]
-fn the_stages_of_a_commit_are_told_as_far_as_it_came() {
+fn commit_lag_metric_covers_the_stages_reached_so_far() {
     let check = |timings: serde_json::Value, expect: &[&str]| {
         let mut cluster = Cluster::web();
         cluster.commit_status(FIRST, json!({ "state": "Progressing", "timings": timings }));
@@ -731,7 +731,7 @@ fn the_stages_of_a_commit_are_told_as_far_as_it_came() {
 }
 
 #[test]
-fn metric_names_are_sorted_single_and_say_their_unit() {
+fn metric_names_are_sorted_and_unique_and_counters_end_in_total() {
     let names: Vec<&str> = METRICS.iter().map(|m| m.name).collect();
     let mut sorted = names.clone();
     sorted.sort_unstable();
@@ -745,7 +745,7 @@ fn metric_names_are_sorted_single_and_say_their_unit() {
 }
 
 #[test]
-fn a_wait_ends_with_the_commit_or_one_after_it() {
+fn wait_resolves_with_the_outcome_of_the_commit_or_a_descendant() {
     let id = |text| CommitName::parse(text).unwrap();
     let on = |cluster: &Cluster, text, follows| {
         let report = wait_on(cluster.state.view(), &id(text), follows);
@@ -793,7 +793,7 @@ fn a_wait_ends_with_the_commit_or_one_after_it() {
 }
 
 #[test]
-fn events_come_in_the_order_of_time() {
+fn events_are_listed_in_chronological_order() {
     let mut cluster = Cluster::web();
     for (reason, warning) in [("ScalingReplicaSet", false), ("FailedCreate", true)] {
         cluster.run(state::Command::Write(vec![state::Op::Event(state::NewEvent {
@@ -813,7 +813,7 @@ fn events_come_in_the_order_of_time() {
 }
 
 #[test]
-fn a_lost_server_counts_until_it_is_taken_out() {
+fn unreachable_voter_counts_toward_quorum_until_removed() {
     let servers = |silent: &[u64]| -> Vec<Member> {
         let member = |seconds: &u64| Member {
             voter: true,

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tree_goes_from_the_commit_to_its_pods() {
+    fn tree_shows_the_objects_of_a_commit_down_to_their_pods() {
         let mut cluster = Cluster::web();
         cluster.endpoints(&["10.244.0.10"]);
         expect![[r#"

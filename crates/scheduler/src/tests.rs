@@ -116,7 +116,7 @@ fn refusals_are_worded_as_kubernetes_words_them() {
 }
 
 #[test]
-fn ports_and_numbers_of_pods_are_counted() {
+fn host_port_conflicts_and_the_pod_limit_filter_nodes() {
     let port = |number: u16| {
         json!({ "containers": [{ "name": "c", "image": "c:1",
         "ports": [{ "containerPort": 80, "hostPort": number }] }] })
@@ -140,7 +140,7 @@ fn ports_and_numbers_of_pods_are_counted() {
 }
 
 #[test]
-fn affinity_tolerations_and_preferences_choose() {
+fn node_affinity_soft_taints_and_image_locality_select_the_node() {
     let nodes = || {
         let label = |n: &str| json!({ "metadata": { "labels": { "disk": n, "cores": n.len().to_string() } } });
         vec![node("a", "2", label("ssd")), node("b", "2", label("rotating"))]
@@ -173,7 +173,7 @@ fn affinity_tolerations_and_preferences_choose() {
 }
 
 #[test]
-fn pods_of_windows_wait_for_a_node_of_windows() {
+fn windows_pods_are_scheduled_only_to_windows_nodes() {
     let of = |os: &str| json!({ "metadata": { "labels": { "kubernetes.io/os": os } } });
     let windows = || pod("p", json!({ "os": { "name": "windows" } }));
     let text =
@@ -217,7 +217,7 @@ fn requests_are_summed_as_kubernetes_sums_them() {
 
 /// The overhead of a runtime class counts as a request, of a new pod and of running ones.
 #[test]
-fn overhead_counts() {
+fn pod_overhead_counts_toward_requests() {
     let mut heavy = cpu("1");
     heavy["overhead"] = json!({ "cpu": "500m" });
     let nodes = || vec![node("a", "1400m", json!({}))];

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_about_the_node_or_the_system() {
+    fn event_refers_to_the_node_or_to_kube_system() {
         let about = |node: Option<&str>| {
             let node = node.map(NodeName::new);
             event(&View::default(), "Joined", node.as_ref(), "x joined").regarding.to_string()

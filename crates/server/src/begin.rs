@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_time_of_a_fetch_is_checked_before_it_is_used() {
+    async fn fetch_seconds_is_validated_before_use() {
         let (dir, host) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
         let url = format!("http://{}/a.git", host.local_addr().unwrap());
         for seconds in [0, u64::MAX] {

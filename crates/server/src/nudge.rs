@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn however_many_tell_us_the_leader_hears_it_once_more() {
+    fn concurrent_notifications_to_the_leader_are_coalesced() {
         let mut notification = LeaderNotification::default();
         assert!(notification.note(SyncScope::Sources));
         for news in [SyncScope::Branches, SyncScope::All, SyncScope::Sources, SyncScope::Branches] {

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_of_many_objects_is_restored_whole_or_not_at_all() {
+    fn large_snapshot_is_restored_atomically() {
         let put = |number: usize| {
             let meta = json!({"namespace": "default", "name": format!("map-{number}")});
             let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta});

@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_done_is_never_called_failed() {
+    fn proposal_with_an_uncertain_outcome_is_never_reported_as_failed() {
         let leader = || Some(Member { id: 2, address: "10.0.0.2:6443".into(), voter: true });
         let gone = || ProposeError::NotLeader { leader: None };
         let (open, error) = after(vec![ProposeError::NotLeader { leader: leader() }]);

@@ -130,7 +130,7 @@ mod tests {
     /// Webhooks read the time limit from the URL, and the certificates of Services have these
     /// names.
     #[test]
-    fn the_address_says_how_long_a_webhook_has() {
+    fn webhook_url_includes_the_timeout() {
         let service = ServiceReference {
             name: "hook".to_owned(),
             namespace: "demo".to_owned(),

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_has_the_last_write_that_was_acknowledged() {
+    fn read_must_return_the_last_acknowledged_write() {
         assert_eq!(calls(&[read(None), ONE, read(Some(1)), TWO, read(Some(2))]), [""; 0]);
         let old = calls(&[ONE, TWO, read(Some(1))]);
         assert!(old[0].contains("no order of all calls explains Found(Some(1))"), "{old:?}");
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_answer_counts_or_does_not_and_never_comes_and_goes() {
+    fn unacknowledged_write_may_take_effect_but_cannot_be_undone() {
         let silent = (Operation::Write(Some(2)), Answer::Silence);
         assert_eq!(calls(&[ONE, silent, read(Some(1)), read(Some(2))]), [""; 0]);
         assert_eq!(calls(&[ONE, silent, read(Some(1)), read(Some(1))]), [""; 0]);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_writers_who_read_the_same_one_is_refused() {
+    fn only_one_of_two_conflicting_compare_and_swaps_may_succeed() {
         let exchange = |to, answer| (Operation::Exchange { from: Some(1), to: Some(to) }, answer);
         let second = exchange(2, Answer::Done(Revision(2)));
         assert_eq!(calls(&[ONE, second, exchange(3, Answer::Refused)]), [""; 0]);
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_at_the_same_time_may_have_any_order() {
+    fn concurrent_calls_may_be_linearized_in_any_order() {
         let mut history = History::default();
         let write = history.begin("a", Operation::Write(Some(1)));
         for content in [None, Some(1)] {
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_has_each_change_once_and_in_order() {
+    fn watch_must_deliver_each_change_once_and_in_order() {
         let watch = |events: &[u64], upto| {
             let mut history = History::default();
             for n in 1..=3 {
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effect_happens_once() {
+    fn duplicate_side_effect_is_reported() {
         let mut history = History::default();
         history.effect("the revert of c2".to_owned());
         assert_eq!(history.judge(), [""; 0]);

@@ -71,14 +71,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_differ_by_their_words_and_not_by_times_or_numbers() {
+    fn failure_messages_are_compared_ignoring_times_and_numbers() {
         let what = "t=10m30s n3 has something of pod-7, nobody's";
         assert!(is_alike(what, "t=2.5s n0 has something of pod-1, nobody's"));
         assert!(!is_alike(what, "t=10m30s in peace, and not healthy"));
     }
 
     #[test]
-    fn the_lines_that_a_failure_needs_are_left() {
+    fn shrinking_keeps_only_the_lines_needed_to_fail() {
         let text: Vec<String> = (0..100).map(|n| n.to_string()).collect();
         let lines: Vec<&str> = text.iter().map(String::as_str).collect();
         let fails = |lines: &[&str]| {

@@ -148,12 +148,12 @@ fn keep_every_promise(seeds: u64, span: Duration) {
 }
 
 #[test]
-fn short_random_runs_keep_every_promise() {
+fn short_random_runs_satisfy_all_invariants() {
     keep_every_promise(SEEDS.0, SHORT);
 }
 
 #[test]
-fn long_random_runs_keep_every_promise() {
+fn long_random_runs_satisfy_all_invariants() {
     keep_every_promise(SEEDS.1, LONG);
 }
 

@@ -74,7 +74,7 @@ mod tests {
     use crate::generate;
 
     #[test]
-    fn each_recipient_opens_a_file_and_nobody_else() {
+    fn only_the_recipients_can_decrypt_an_archive() {
         let keys: Vec<(Keyring, String)> = (0..3)
             .map(|_| generate("2026-01-31T09:30:00Z"))
             .map(|(text, recipient)| (Keyring::parse(&text).unwrap(), recipient))
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_sealed_for_somebody() {
+    fn encryption_requires_a_valid_recipient() {
         for recipients in [vec![], vec!["age1nobody".to_owned()]] {
             let fault = encrypt(b"x", &recipients).unwrap_err();
             assert!(matches!(fault, Fault::Recipient(_)), "{fault}");

@@ -70,7 +70,7 @@ fn base64(text: &str) -> String {
 }
 
 #[test]
-fn what_sops_sealed_is_opened() {
+fn sops_encrypted_fixtures_are_decrypted() {
     same_as_plain(&fixture("secret.yaml"), &fixture("plain/secret.yaml"));
     same_as_plain(&fixture("only_encrypted.yaml"), &fixture("plain/secret.yaml"));
     same_as_plain(&fixture("unencrypted_regex.yaml"), &fixture("plain/secret.yaml"));
@@ -81,7 +81,7 @@ fn what_sops_sealed_is_opened() {
 /// `sops -e` without a rule seals all fields of a file. Opening it leaves the values sealed: the
 /// result is a file with only sealed values, and its checksum.
 #[test]
-fn of_a_file_that_is_sealed_whole_the_values_stay_sealed() {
+fn fully_encrypted_file_is_decrypted_except_for_its_secret_values() {
     let whole = fixture("everything.yaml");
     let opened = |text: &str| keys("key.txt").open_whole(text.as_bytes());
     let Some(Whole::Opened(text)) = opened(&whole) else { panic!("{:?}", opened(&whole)) };
@@ -110,7 +110,7 @@ fn of_a_file_that_is_sealed_whole_the_values_stay_sealed() {
 /// What must not happen: a Deployment that is sealed in Git, while the log has its environment in
 /// plain text.
 #[test]
-fn only_secrets_and_configmaps_may_be_sealed_whole() {
+fn only_secrets_and_config_maps_may_be_fully_encrypted() {
     let Some(program) = sops() else {
         return testutil::skip(
             &testutil::test_name(),
@@ -140,7 +140,7 @@ fn only_secrets_and_configmaps_may_be_sealed_whole() {
 
 /// The files of `tests/sealed/controller` were made by the controller's own code.
 #[test]
-fn what_the_controller_of_sealed_secrets_sealed_is_opened() {
+fn sealed_secrets_are_decrypted_only_within_their_scope() {
     use model::SealScope::{Cluster, Namespace, Strict};
     let text = fixture("controller/secrets.yaml");
     let objects = |text: &str| {
@@ -188,7 +188,7 @@ fn what_the_controller_of_sealed_secrets_sealed_is_opened() {
 
 /// What must not happen: a value that is lost or left in plain text when a sealed file is changed.
 #[test]
-fn a_sealed_file_is_opened_to_be_changed_and_sealed_again() {
+fn decrypting_and_reencrypting_a_file_preserves_its_values() {
     for (name, plain) in [
         ("secret.yaml", "plain/secret.yaml"),
         ("only_encrypted.yaml", "plain/secret.yaml"),
@@ -229,7 +229,7 @@ fn check(text: &str, keyring: &Keyring, expected: Expect) {
 
 /// What must not happen: an undetected change of a sealed file, or an error that contains a value.
 #[test]
-fn what_was_changed_after_it_was_sealed_is_refused() {
+fn file_modified_after_encryption_is_rejected() {
     let keyring = keys("key.txt");
     let file = fixture("secret.yaml");
     check(
@@ -292,7 +292,7 @@ fn what_was_changed_after_it_was_sealed_is_refused() {
 }
 
 #[test]
-fn what_cannot_be_opened_says_for_whom_it_is_sealed() {
+fn decryption_errors_name_the_recipients_or_the_cause() {
     check(
         &fixture("others.yaml"),
         &keys("key.txt"),
@@ -355,7 +355,7 @@ fn what_cannot_be_opened_says_for_whom_it_is_sealed() {
 /// What must not happen: a seal that a user writes, or a sealed value that is moved to a namespace
 /// with other readers.
 #[test]
-fn a_seal_opens_only_what_it_was_made_for() {
+fn encrypted_values_cannot_be_forged_or_moved_to_another_namespace() {
     let keyring = keys("key.txt");
     let result = render_file("a.yaml", fixture("secret.yaml").as_bytes());
     let sealed = result.objects[0].object.clone();
@@ -452,7 +452,7 @@ fn round(name: &str, rule: &Rule, only_encrypted: bool) {
 }
 
 #[test]
-fn what_is_sealed_here_is_opened_by_sops() {
+fn sops_decrypts_files_encrypted_by_mainstay() {
     for name in ["secret.yaml", "several.yaml", "secret.json"] {
         round(name, &Rule::usual(), false);
         round(name, &Rule::usual(), true);
@@ -463,7 +463,7 @@ fn what_is_sealed_here_is_opened_by_sops() {
 
 /// Opens files of the installed SOPS.
 #[test]
-fn what_sops_seals_now_is_opened_here() {
+fn files_encrypted_by_the_installed_sops_are_decrypted() {
     let Some(program) = sops() else {
         return testutil::skip(
             &testutil::test_name(),
@@ -485,7 +485,7 @@ fn what_sops_seals_now_is_opened_here() {
 }
 
 #[test]
-fn layout_and_comments_outside_stay() {
+fn encryption_preserves_layout_and_comments_outside_encrypted_fields() {
     let recipients = keys("key.txt").recipients().to_vec();
     let plain = "# Ours.\napiVersion: v1\nkind: Secret\nmetadata: {name: a} # here\nstringData:\n  \
                  # was: hunter1\n  a: 'x'\n  b: >-\n    y\n    z\n\n  # hunter2\n# end\n";
@@ -522,7 +522,7 @@ fn layout_and_comments_outside_stay() {
 }
 
 #[test]
-fn what_cannot_be_sealed_says_why() {
+fn encryption_errors_explain_the_cause() {
     let recipients = keys("key.txt").recipients().to_vec();
     let usual = Rule::usual();
     let why = |text: &str, order: &Order<'_>| seal(text, order).unwrap_err().to_string();
@@ -547,7 +547,7 @@ fn what_cannot_be_sealed_says_why() {
 }
 
 #[test]
-fn a_new_key_is_one_that_age_reads() {
+fn generated_age_key_encrypts_and_decrypts() {
     let (text, recipient) = generate("2026-11-26T02:45:36Z");
     let keyring = Keyring::parse(&text).unwrap();
     assert_eq!(keyring.recipients(), std::slice::from_ref(&recipient));
@@ -560,7 +560,7 @@ fn a_new_key_is_one_that_age_reads() {
 /// Must not happen: a team moves the end of a namespace into another field, which keeps the
 /// checksum, and reads the Secret in its own namespace.
 #[test]
-fn a_file_that_is_sealed_here_opens_for_guests_only_in_its_namespace() {
+fn restricted_source_decrypts_a_file_only_in_its_original_namespace() {
     let (keyring, rule) = (keys("key.txt"), Rule::usual());
     let guests = keyring.for_guests();
     let sealed = |metadata: &str| {

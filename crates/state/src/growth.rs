@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_state_follows_its_objects() {
+    fn state_size_tracks_the_size_of_its_objects() {
         let mut state = stored(&[("a", 100), ("b", 50)]);
         let both = state.view().bytes();
         assert!((150 << 10..160 << 10).contains(&both), "{both}");
@@ -197,7 +197,7 @@ mod tests {
 
     /// What must not happen: a cluster that is full cannot be emptied, or cannot replace a pod.
     #[test]
-    fn what_is_new_is_refused_and_what_shrinks_goes_on() {
+    fn full_state_rejects_growth_but_allows_shrinking_and_deletion() {
         let state = stored(&[("a", 700), ("b", 700)]);
         let view = state.view();
         let full = Quota::of_mebibytes(1);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_state_takes_no_events() {
+    fn full_state_drops_events() {
         let event = Op::Event(NewEvent {
             regarding: Key::of::<ConfigMap>("shop", "a"),
             uid: String::new(),

@@ -78,7 +78,7 @@ mod tests {
 
     /// What must not happen: a server skips entries that other servers have applied.
     #[test]
-    fn what_a_newer_release_wrote_is_told_from_what_nobody_reads() {
+    fn entries_of_a_newer_release_are_distinguished_from_malformed_ones() {
         Entry::read(entry(&json!([{ "done": 7 }])).to_string().as_bytes()).unwrap();
         let mut later = entry(&json!([{ "done": { "by": "somebody" } }]));
         later["version"] = (LOG_VERSION + 1).into();
@@ -107,7 +107,7 @@ mod tests {
     /// During an update, servers of two releases run side by side. The older release does not know
     /// a new variant in this list, so [`LOG_VERSION`] must be raised with it.
     #[test]
-    fn each_version_of_the_log_has_its_words() {
+    fn enum_variants_are_pinned_to_the_log_version() {
         fn words<T: DeserializeOwned>() -> String {
             let error = serde_json::from_value::<T>(json!({ "?": null })).err().unwrap();
             error.to_string().replace("unknown variant `?`, expected one of ", "")

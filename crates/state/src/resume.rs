@@ -85,7 +85,7 @@ mod tests {
     /// Must not happen: a client waits for changes from a revision that has other content now, or
     /// an agent takes the new cluster for the old one.
     #[test]
-    fn no_revision_of_the_cluster_before_counts() {
+    fn restore_changes_the_cluster_id_and_expires_all_earlier_revisions() {
         let mut before = cluster();
         let saved = before.view().to_snapshot();
         apply(&mut before, 3, put("lost"));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_cluster_is_ahead_also_when_the_clock_went_back() {
+    fn restore_advances_the_revision_even_if_the_clock_went_back() {
         let first = State::resumed(cluster().view(), "second", NOW);
         let later = State::resumed(cluster().view(), "third", NOW.plus_seconds(1));
         assert!(later.view().revision().0 >= first.view().revision().0 + 1_000_000);
@@ -119,7 +119,7 @@ mod tests {
     /// Must not happen: a new notice or note gets the number of an old one, which is then taken for
     /// the same.
     #[test]
-    fn what_waited_to_leave_the_cluster_still_does() {
+    fn restore_keeps_the_outbox_and_does_not_reuse_its_ids() {
         let mut before = cluster();
         let note = |n: char| {
             let id = model::CommitId::parse(&n.to_string().repeat(40)).unwrap();

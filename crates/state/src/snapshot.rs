@@ -200,7 +200,7 @@ mod tests {
 
     /// Earlier releases read a snapshot as JSON, and write it in one line.
     #[test]
-    fn a_snapshot_means_the_same_in_lines_and_in_one() {
+    fn multi_line_and_single_line_snapshots_are_equivalent() {
         for count in [0, 1, 3] {
             let lines = with_maps(count).to_snapshot();
             let value: Value = serde_json::from_slice(&lines).unwrap();
@@ -215,7 +215,7 @@ mod tests {
 
     /// What must not happen: a part of a snapshot is taken for a State with fewer objects.
     #[test]
-    fn a_snapshot_that_is_cut_short_is_refused() {
+    fn truncated_snapshot_is_rejected() {
         let whole = with_maps(3).to_snapshot();
         for end in 0..whole.len() {
             assert!(State::from_snapshot(&whole[..end]).is_err(), "{end} bytes");

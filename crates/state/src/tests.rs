@@ -140,7 +140,7 @@ fn delete(key: &Key, grace_seconds: Option<i64>) -> Command {
 }
 
 #[test]
-fn a_write_is_whole_or_not_at_all() {
+fn write_is_atomic() {
     let mut bench = Bench::new();
     bench.put(&config_map("a", "1"));
     let ops =
@@ -150,7 +150,7 @@ fn a_write_is_whole_or_not_at_all() {
 }
 
 #[test]
-fn each_change_gets_its_own_revision_and_the_same_object_again_gets_none() {
+fn each_change_gets_a_new_revision_and_a_no_op_write_does_not() {
     let mut bench = Bench::new();
     bench.done(write(vec![
         put(&config_map("a", "1"), Expect::Any),
@@ -167,7 +167,7 @@ fn each_change_gets_its_own_revision_and_the_same_object_again_gets_none() {
 }
 
 #[test]
-fn a_write_that_assumed_an_older_version_is_refused() {
+fn write_with_a_stale_resource_version_is_rejected() {
     let mut bench = Bench::new();
     bench.put(&config_map("a", "1"));
     let seen = bench.state.view().revision();
@@ -177,7 +177,7 @@ fn a_write_that_assumed_an_older_version_is_refused() {
 }
 
 #[test]
-fn a_whole_object_is_stored_as_if_state_had_merged_it() {
+fn whole_object_put_equals_a_merge_and_requires_the_current_revision() {
     let wanted = service("web", json!({ "sessionAffinity": "ClientIP" }));
     let stored = |part| {
         let mut bench = Bench::new();
@@ -201,7 +201,7 @@ fn a_whole_object_is_stored_as_if_state_had_merged_it() {
 }
 
 #[test]
-fn a_retried_entry_is_answered_and_not_applied_again() {
+fn retried_entry_returns_the_same_result_without_reapplying() {
     let mut state = State::default();
     let commands = || vec![write(vec![put(&config_map("a", "1"), Expect::Absent)])];
     let first = state.apply(Entry::new(RequestId(7), AT, commands()));
@@ -220,7 +220,7 @@ fn an_entry_of_a_later_version_is_refused() {
 }
 
 #[test]
-fn a_service_keeps_its_address_and_nobody_else_gets_it() {
+fn cluster_ip_and_node_port_are_stable_and_exclusive() {
     let mut bench = Bench::new();
     bench.put(&service("web", json!({ "type": "NodePort" })));
     let key = Key::of::<Service>("shop", "web");
@@ -250,7 +250,7 @@ fn with_ipv6() -> ClusterConfig {
 
 /// The families and the numbers of addresses as Kubernetes gives them.
 #[test]
-fn a_service_gets_an_address_of_each_family_that_it_has() {
+fn service_gets_one_cluster_ip_per_ip_family() {
     let mut bench = Bench::new();
     let required = |extra: Value| {
         let mut spec = json!({ "ipFamilyPolicy": "RequireDualStack" });
@@ -340,7 +340,7 @@ fn a_cluster_without_ipv6_ignores_families() {
 
 /// Nodes from before get the second range when the cluster does.
 #[test]
-fn a_cluster_gets_ranges_of_ipv6_later_and_only_once() {
+fn ipv6_ranges_can_be_added_to_a_cluster_only_once() {
     let mut bench = Bench::new();
     bench.node("n1");
     let other = ClusterConfig { node_port_min: 31000, ..with_ipv6() };
@@ -354,7 +354,7 @@ fn a_cluster_gets_ranges_of_ipv6_later_and_only_once() {
 }
 
 #[test]
-fn nodes_get_ranges_of_their_own() {
+fn nodes_get_distinct_pod_cidrs() {
     let mut bench = Bench::new();
     bench.node("n1");
     bench.node("n2");
@@ -364,7 +364,7 @@ fn nodes_get_ranges_of_their_own() {
 }
 
 #[test]
-fn a_pod_on_a_node_stays_until_the_node_says_it_is_gone() {
+fn terminating_pod_is_removed_only_when_its_node_confirms() {
     let mut bench = Bench::new();
     bench.node("n1");
     let (key, uid) = bench.bound_pod("a");
@@ -398,7 +398,7 @@ fn a_pod_with_a_finalizer_outlives_its_containers() {
 /// The pages of a list need this: later pages have the same objects as the first page, whatever
 /// changed since.
 #[test]
-fn an_earlier_state_is_made_from_the_history() {
+fn state_at_an_earlier_revision_is_rebuilt_from_history() {
     let mut bench = Bench::new();
     bench.put(&config_map("a", "1"));
     bench.put(&config_map("b", "1"));
@@ -415,7 +415,7 @@ fn an_earlier_state_is_made_from_the_history() {
 }
 
 #[test]
-fn a_second_deletion_only_shortens() {
+fn repeated_deletion_can_only_shorten_the_grace_period() {
     let mut bench = Bench::new();
     bench.node("n1");
     let (key, _) = bench.bound_pod("a");
@@ -453,7 +453,7 @@ fn a_pod_is_bound_once() {
 
 /// What must not happen: a pod that exists twice, or two pods with the same uid.
 #[test]
-fn a_survivor_takes_the_place_of_a_pod_without_a_node() {
+fn surviving_pod_replaces_an_unscheduled_pod() {
     let mut bench = Bench::new();
     bench.node("n1");
     bench.put(&pod("a"));
@@ -495,7 +495,7 @@ fn a_survivor_takes_the_place_of_a_pod_without_a_node() {
 
 /// A node that joins a new cluster keeps the address range of its pods if that range is free.
 #[test]
-fn a_new_node_may_ask_for_its_pod_range() {
+fn new_node_gets_its_requested_pod_cidr_if_free() {
     let mut bench = Bench::new();
     let mut range = |name: &str, wanted: &str| {
         bench.done(Command::ObserveNode {
@@ -520,7 +520,7 @@ fn a_new_node_may_ask_for_its_pod_range() {
 }
 
 #[test]
-fn finalizers_hold_an_object() {
+fn finalizers_block_deletion() {
     let mut bench = Bench::new();
     let mut value = config_map("a", "1").value();
     value["metadata"]["finalizers"] = json!(["example.com/hold"]);
@@ -533,7 +533,7 @@ fn finalizers_hold_an_object() {
 }
 
 #[test]
-fn the_same_event_again_is_counted() {
+fn repeated_event_increments_its_count() {
     let mut bench = Bench::new();
     let event = NewEvent {
         regarding: Key::of::<Pod>("shop", "a"),
@@ -609,7 +609,7 @@ fn the_parts_of_a_commit_become_visible_together() {
 
 /// Must not happen: a release with new defaults finds a change in every manifest.
 #[test]
-fn an_object_with_other_defaults_has_the_same_manifest() {
+fn manifest_comparison_ignores_changed_defaults() {
     let mut bench = Bench::new();
     bench.done(adopt('a', None, &[config_map("one", "1")], 0, 1));
     let stored = bench.state.view().origin(config_map("one", "").key()).unwrap().clone();
@@ -629,7 +629,7 @@ fn an_object_with_other_defaults_has_the_same_manifest() {
 
 /// The replicas of a workload without `spec.replicas` in its file are kept, and only those.
 #[test]
-fn what_a_file_leaves_open_stays_as_it_was_scaled() {
+fn commit_keeps_live_replicas_when_the_manifest_omits_them() {
     let mut bench = Bench::new();
     let web = |replicas: u32, image: &str| {
         Object::from_value(&json!({
@@ -674,7 +674,7 @@ fn a_commit_made_against_another_head_or_in_the_wrong_order_is_refused() {
 }
 
 #[test]
-fn one_object_that_cannot_change_refuses_the_whole_commit_and_names_its_line() {
+fn immutable_field_change_rejects_the_whole_commit_with_file_and_line() {
     let mut bench = Bench::new();
     let web = |ip: &str| service("web", json!({ "clusterIP": ip }));
     bench.done(adopt('a', None, &[config_map("one", "1"), web("10.96.0.20")], 0, 1));
@@ -685,7 +685,7 @@ fn one_object_that_cannot_change_refuses_the_whole_commit_and_names_its_line() {
 }
 
 #[test]
-fn a_snapshot_gives_the_same_state() {
+fn state_round_trips_through_a_snapshot() {
     let mut bench = Bench::new();
     bench.node("n1");
     let (key, _) = bench.bound_pod("a");
@@ -704,7 +704,7 @@ fn a_snapshot_gives_the_same_state() {
 /// What must not happen: the newest text of a note counts as written because an earlier text was
 /// written.
 #[test]
-fn a_note_that_is_asked_for_again_waits_again() {
+fn requeued_note_gets_a_new_outbox_id_but_a_revert_does_not() {
     let mut bench = Bench::new();
     let waiting = |bench: &Bench| bench.state.view().outbox().map(|(id, _)| id).collect::<Vec<_>>();
     bench.done(Command::Enqueue(OutboxItem::Note(named('a'))));
@@ -793,7 +793,7 @@ proptest! {
 
 /// Checking only the changes finds every broken invariant that a full check finds.
 #[test]
-fn a_look_at_what_changed_finds_what_a_whole_look_finds() {
+fn incremental_invariant_check_finds_what_the_full_check_finds() {
     let mut bench = Bench::new();
     bench.node("n1");
     bench.done(write(vec![put(&service("a", json!({ "type": "NodePort" })), Expect::Any)]));

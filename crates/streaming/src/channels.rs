@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn input_sizes_and_ends_are_told_apart() {
+    fn stdin_resize_and_close_messages_are_decoded() {
         assert_eq!(
             receive("v5.channel.k8s.io", b"\0ls\n"),
             Ok(ClientMessage::Input(b"ls\n".to_vec()))
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_told_as_each_version_reads_them() {
+    fn exit_status_and_output_are_encoded_per_protocol_version() {
         let exit = StreamEnd::Exit(3);
         let v4 = Packing::of("v4.channel.k8s.io").end(&exit);
         assert_eq!(v4[0], 3);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn every_port_has_two_channels() {
+    fn each_forwarded_port_has_a_data_and_an_error_channel() {
         let ports = Ports::new(Packing::of("v4.channel.k8s.io"), vec![80, 8080]);
         let begin: [&[u8]; 4] = [b"\0\x50\0", b"\x01\x50\0", b"\x02\x90\x1f", b"\x03\x90\x1f"];
         assert_eq!(ports.begin(), begin);
@@ -256,7 +256,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_message_breaks_it(protocol in 0..COMMAND_PROTOCOLS.len(), message: Vec<u8>) {
+        fn arbitrary_messages_do_not_panic(protocol in 0..COMMAND_PROTOCOLS.len(), message: Vec<u8>) {
             let packing = Packing::of(COMMAND_PROTOCOLS[protocol]);
             let mut commands = Commands::new(packing);
             if let Ok(ClientMessage::Input(bytes)) = commands.receive(&message) {
@@ -269,7 +269,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_packed_is_unpacked(protocol in 0..COMMAND_PROTOCOLS.len(), bytes: Vec<u8>) {
+        fn pack_and_unpack_round_trip(protocol in 0..COMMAND_PROTOCOLS.len(), bytes: Vec<u8>) {
             let packing = Packing::of(COMMAND_PROTOCOLS[protocol]);
             prop_assert_eq!(packing.unpack(&packing.pack(1, &bytes)), Ok((1, bytes)));
         }

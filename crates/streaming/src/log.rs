@@ -87,7 +87,7 @@ mod tests {
     const SINCE: Option<Timestamp> = Some(Timestamp(1_767_323_045_600));
 
     #[test]
-    fn a_log_is_cut_to_what_was_asked_for() {
+    fn log_filter_applies_since_timestamps_stream_and_limit_bytes() {
         let all = Filter::default();
         check(
             Filter { since: SINCE, ..all.clone() },
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_full_ends() {
+    fn log_ends_when_limit_bytes_is_reached() {
         let mut filter = Filter { limit_bytes: Some(3), ..Filter::default() };
         assert_eq!(filter.pass(Source::Stdout, b"four"), Some(&b"fou"[..]));
         assert_eq!(filter.pass(Source::Stdout, b"five"), None);
@@ -130,7 +130,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_break_it(record: Vec<u8>, limit: Option<u64>, stamped: bool) {
+        fn arbitrary_records_do_not_panic(record: Vec<u8>, limit: Option<u64>, stamped: bool) {
             let mut filter = Filter { limit_bytes: limit, since: SINCE, ..Filter::default() };
             filter.timestamps = stamped;
             let passed = filter.pass(Source::Stdout, &record).unwrap_or_default().len();

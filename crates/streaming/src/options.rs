@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_says_what_to_run() {
+    fn exec_options_are_parsed_from_the_query() {
         check(
             "command=ls&command=-l&container=web&stdout=true&stderr=true",
             expect![[r#"["ls", "-l"] out+err"#]],
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_told_in_kubernetes_words() {
+    fn exit_status_matches_the_kubernetes_format() {
         expect![[r#"{"metadata":{},"status":"Success"}"#]]
             .assert_eq(&StreamEnd::Success.status().to_string());
         expect![[r#"{"details":{"causes":[{"message":"7","reason":"ExitCode"}]},"message":"command terminated with non-zero exit code: 7","metadata":{},"reason":"NonZeroExitCode","status":"Failure"}"#]]

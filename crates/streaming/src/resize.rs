@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_come_whole_or_in_pieces() {
+    fn resize_messages_are_parsed_whole_or_fragmented() {
         let mut sizes = Sizes::default();
         let size = |width, height| Some(Size { width, height });
         assert_eq!(sizes.receive(b"{\"Width\":80,\"Height\":24}\n"), size(80, 24));
@@ -60,7 +60,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_break_it_and_it_keeps_few(parts: Vec<Vec<u8>>) {
+        fn arbitrary_bytes_do_not_panic_and_the_buffer_is_bounded(parts: Vec<Vec<u8>>) {
             let mut sizes = Sizes::default();
             for part in parts {
                 sizes.receive(&part);

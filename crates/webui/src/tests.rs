@@ -44,7 +44,7 @@ fn every_file_of_the_folder_is_served() {
 }
 
 #[test]
-fn a_file_is_sent_small_and_whole() {
+fn assets_gzip_losslessly_within_the_size_budget() {
     let mut sent = 0;
     for (path, plain) in SOURCES {
         let file = file(path).unwrap();
@@ -71,7 +71,7 @@ fn imports(path: &str) -> Vec<String> {
 
 /// A module that the first view needs and that the first page does not name costs a round trip.
 #[test]
-fn what_the_first_view_needs_is_loaded_at_once() {
+fn index_preloads_exactly_the_modules_of_the_first_view() {
     let index = text("index.html");
     let mut needed = BTreeSet::from(["main.js".to_owned()]);
     while let Some(more) =
@@ -88,7 +88,7 @@ fn what_the_first_view_needs_is_loaded_at_once() {
 
 /// Text of users enters as text, never as markup or code, and no request leaves the cluster.
 #[test]
-fn nothing_in_the_page_reads_text_as_markup_or_asks_others() {
+fn assets_have_no_html_injection_sinks_or_external_urls() {
     let never =
         ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "Function("];
     for (path, _) in SOURCES {

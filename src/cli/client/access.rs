@@ -97,7 +97,7 @@ mod tests {
     use crate::{cli::client::tests::Folder, pki::KeyFiles};
 
     #[tokio::test]
-    async fn a_kubeconfig_names_its_user_by_certificate_or_token() {
+    async fn kubeconfig_authenticates_by_certificate_or_token() {
         let folder = Folder::new();
         let answer = async |headers: HeaderMap| {
             let token = headers.get("authorization").map(|value| value.to_str().unwrap());

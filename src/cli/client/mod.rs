@@ -417,7 +417,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn a_cluster_is_asked_with_the_keys_of_its_folder() {
+    async fn client_uses_data_directory_credentials_and_classifies_errors() {
         let host = async |headers: axum::http::HeaderMap| {
             json!({ "host": headers["host"].to_str().unwrap() }).to_string()
         };
@@ -445,7 +445,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_folder_without_a_cluster_says_what_to_do() {
+    fn directory_without_a_cluster_fails_with_a_hint() {
         let dir = tempfile::tempdir().unwrap();
         let Err(error) = Client::in_directory(dir.path()) else { panic!("there is no cluster") };
         assert_eq!(error.kind, Kind::Usage);

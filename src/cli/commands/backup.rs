@@ -260,7 +260,7 @@ mod tests {
 
     /// Must not happen: a server gives out the address of the machine that is lost.
     #[test]
-    fn the_configuration_of_another_machine_is_adapted() {
+    fn restore_adapts_the_config_of_another_machine() {
         let saved = |advertise: &str| {
             let decryption = json!({ "ageKeyFile": "/old/age.key" });
             let source = json!({ "url": "file:///srv/a.git", "decryption": decryption });
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_backup_asks_for_its_key() {
+    fn encrypted_backup_requires_its_age_key() {
         let dir = tempfile::tempdir().unwrap();
         let (file, key) = (dir.path().join("cluster.backup"), dir.path().join("age.key"));
         let (text, recipient) = sops::generate("2026-01-31T09:30:00Z");

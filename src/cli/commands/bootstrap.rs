@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_let_in_hears_which_key_to_add() {
+    fn access_denied_hint_names_the_credentials_to_add() {
         let denied = git::Error::Denied { url: String::new(), reason: String::new() };
         check(
             "ssh://git@git.example.org:2222/team/cluster.git",
@@ -290,7 +290,7 @@ mod tests {
 
     /// What must not happen: a first commit that the cluster refuses.
     #[test]
-    fn what_a_branch_begins_with_is_admitted() {
+    fn initial_commit_layout_renders_without_problems() {
         for folder in ["", "clusters/one/"] {
             let files = layout(folder);
             let files: Vec<(&str, &[u8])> = files

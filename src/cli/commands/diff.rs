@@ -146,7 +146,7 @@ mod tests {
     /// What must not happen: a working tree that does not belong to the cluster is compared, as if
     /// all objects were to be deleted.
     #[test]
-    fn what_is_compared_is_what_was_meant() {
+    fn diff_selects_the_right_base_and_rejects_unrelated_working_trees() {
         let dir = tempfile::tempdir().unwrap();
         let (repo, plain) = (dir.path().join("repo"), dir.path().join("plain"));
         fs::create_dir_all(repo.join("apps")).unwrap();

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ends_a_freeze_names_it() {
+    fn thaw_hint_names_a_non_default_freeze() {
         assert_eq!(thaw_line("freeze"), "mainstay thaw");
         assert_eq!(thaw_line("part"), "mainstay thaw --name part");
     }

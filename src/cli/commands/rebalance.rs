@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_workload_loses_two_pods_at_once() {
+    fn batch_moves_at_most_one_pod_per_workload() {
         let line = |pod: &str, workload: &str| MoveLine {
             pod: pod.to_owned(),
             workload: workload.to_owned(),

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_move_of_the_branch_is_judged() {
+    fn only_updates_of_the_tracked_branch_are_validated() {
         let (a, b) = ("a".repeat(40), "b".repeat(40));
         let of = |old: &str, new: &str, name: &str| {
             update(&format!("{old} {new} refs/heads/{name}"), "refs/heads/main")
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_plan_is_cut_with_a_word() {
+    fn long_plan_is_truncated_with_a_remaining_line_count() {
         let long: String = (0..100).map(|n| format!("+ line {n}\n")).collect();
         let shown = bounded(&long);
         assert_eq!(shown.lines().count(), LINES_MAX + 1);

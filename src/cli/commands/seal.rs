@@ -250,7 +250,7 @@ stores: {yaml: {indent: 2}}
 
     /// What must not happen: a file that is sealed for other recipients than the repository names.
     #[test]
-    fn rules_are_those_of_the_first_that_fits() {
+    fn first_matching_sops_creation_rule_applies() {
         let check = |path: &str| {
             let rule = rule_of(RULES, path).unwrap().unwrap();
             let field = rule.rule.rule().unwrap().map(|rule| rule.field().1.to_owned());
@@ -264,7 +264,7 @@ stores: {yaml: {indent: 2}}
     }
 
     #[test]
-    fn the_nearest_file_of_rules_counts_and_a_file_is_sealed_in_place() {
+    fn seal_uses_the_nearest_sops_config_and_encrypts_in_place() {
         let dir = tempfile::tempdir().unwrap();
         let key = dir.path().join("age.key");
         let recipient = new_key(&key).unwrap();

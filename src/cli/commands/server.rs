@@ -267,7 +267,7 @@ mod tests {
 
     /// What must not happen: a kubeconfig with a port on which no server listens.
     #[test]
-    fn a_server_listens_where_it_says_that_it_is_reached() {
+    fn listen_port_defaults_to_the_local_advertise_port() {
         let port = |at: &str, has_config_file: bool| {
             let mut config = ServerConfig::default();
             advertise_at(&mut config, Some(at.parse().unwrap()), has_config_file);

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_counts_only_while_its_process_lives() {
+    fn pid_file_is_valid_only_while_its_process_runs() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x.pid");
         // A process that was killed left this file; its id belongs to another process now, here to

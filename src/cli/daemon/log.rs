@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_for_all_of_mainstay_reaches_each_crate() {
+    fn mainstay_log_filter_expands_to_every_crate() {
         assert_eq!(spread("info"), "info");
         let all = "warn,mainstay=debug,agent=debug,apiserver=debug,daemon=debug,git=debug,\
                    gitops=debug,ingress=debug,raft=debug,server=debug,supervisor=debug";

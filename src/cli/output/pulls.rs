@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pull_is_under_way_until_a_later_event_ends_it() {
+    fn image_pull_is_in_progress_until_a_pulled_or_failed_event() {
         let event = |(revision, pod, reason): (&str, &str, &str)| {
             json!({"metadata": {"resourceVersion": revision}, "involvedObject": {"name": pod},
                 "reason": reason, "message": format!("{reason} image")})

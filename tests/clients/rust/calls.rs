@@ -42,7 +42,7 @@ fn word(map: &ConfigMap) -> &str {
 }
 
 #[test]
-fn typed_calls_of_kube_rs_do_what_they_say() {
+fn kube_rs_typed_calls_work() {
     let world = World::up_with(1, "writes: direct\n");
     runtime().block_on(async {
         let client = client_of(&world.servers[0]).await;

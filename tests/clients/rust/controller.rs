@@ -54,7 +54,7 @@ async fn reconcile(of: Arc<ConfigMap>, client: Arc<Client>) -> Result<Action, Er
 }
 
 #[test]
-fn a_controller_of_kube_rs_makes_keeps_and_cleans_up() {
+fn kube_rs_controller_creates_reconciles_and_finalizes() {
     let world = World::up_with(1, "writes: direct\n");
     runtime().block_on(async {
         let client = client_of(&world.servers[0]).await;

@@ -153,7 +153,7 @@ async fn live(maps: &Api<ConfigMap>, name: &str, stays: bool, answers: &Mutex<Ve
 }
 
 #[test]
-fn watchers_of_kube_rs_see_every_event_once_while_the_leader_dies_and_they_change_servers() {
+fn kube_rs_watchers_see_every_event_once_across_leader_failover() {
     let world = World::up(3);
     let leader = world.leader();
     let runtime = runtime();

@@ -47,7 +47,7 @@ fn renews(own: &mut Fence, witnesses: &[&Fence], second: u64) -> bool {
 }
 
 #[test]
-fn a_majority_without_a_leader_renews_the_lease() {
+fn witness_majority_renews_the_lease_when_there_is_no_leader() {
     for (members, answering, is_renewed) in [
         ("a", "", true),
         ("ab", "", false),
@@ -104,7 +104,7 @@ fn a_later_roster_is_adopted_only_during_the_lease() {
 }
 
 #[test]
-fn a_roster_counts_in_its_cluster_alone() {
+fn roster_is_valid_only_in_its_own_cluster() {
     let roster = roster(1, "ab");
     let mut moved = fence("b", &roster, 10);
     moved.set_cluster("one");
@@ -117,7 +117,7 @@ fn a_roster_counts_in_its_cluster_alone() {
 }
 
 #[test]
-fn witnesses_are_asked_only_when_it_helps() {
+fn witnesses_are_polled_only_for_stateful_pods_with_a_lease() {
     let roster = roster(1, "a");
     assert_eq!(fence("a", &roster, 10).poll_at(&known("StatefulSet")), Some(at(40)));
     assert_eq!(fence("a", &roster, 10).poll_at(&known("ReplicaSet")), None);
@@ -127,7 +127,7 @@ fn witnesses_are_asked_only_when_it_helps() {
 }
 
 #[test]
-fn nothing_makes_a_lease_longer() {
+fn lease_cannot_be_extended_by_config_or_a_future_timestamp() {
     let heard_at = |length: u64| {
         let mut fence = Fence::new(NodeName::new("a"), at(length), FenceRecord::default(), at(0));
         fence.renew(clocks(200).now, None, clocks(201));

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_of_a_gateway_is_held_by_a_node_with_a_proxy() {
+    fn gateway_address_is_assigned_to_a_node_running_the_ingress_proxy() {
         let condition =
             json!({ "type": kinds::networking::gateway::DEDICATED_ADDRESS, "status": "True" });
         let status = json!({ "addresses": [{ "value": "192.0.2.9" }], "conditions": [condition] });
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn one_ready_node_holds_an_address() {
+    fn load_balancer_ip_is_assigned_to_exactly_one_ready_node() {
         let web = [service("web", "192.0.2.9", "Cluster")];
         let nodes = |ready: [&str; 3]| {
             let all = [("n1", "192.0.2.1"), ("n2", "192.0.2.2"), ("n3", "192.0.2.3")];
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_tells_whether_it_has_pods() {
+    fn health_check_reports_the_local_endpoint_count() {
         let web = [service("web", "192.0.2.9", "Local")];
         let (ipv4, mut ipv6) = (slice("web", "n1"), slice("web", "n1"));
         ipv6.address_type = "IPv6".to_owned();
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_announcement_is_a_frame_of_arp() {
+    fn address_announcement_is_a_gratuitous_arp_frame() {
         let [request, reply] = announcements([2, 0, 0, 0, 0, 7], Ipv4Addr::new(192, 0, 2, 9));
         let hex = |frame: &[u8]| frame.iter().map(|b| format!("{b:02x}")).collect::<String>();
         assert_eq!(

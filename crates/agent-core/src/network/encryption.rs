@@ -201,7 +201,7 @@ mod tests {
     /// A key that changes under its own traffic would cost connections, and one that changes
     /// shortly before its turn would meet nodes that do not know it.
     #[test]
-    fn a_key_changes_while_its_slot_rests_and_long_before_its_turn() {
+    fn key_rotates_while_its_slot_is_inactive_and_well_before_use() {
         for start in [0, 7 * HOUR, 12 * HOUR, 30 * HOUR] {
             let mut made = [Timestamp(start); 2];
             let mut changes = [0; 2];
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_shows_its_keys_and_others_read_them() {
+    fn public_keys_round_trip_through_node_status() {
         for keyring in [keyring(true), keyring(false)] {
             let addresses =
                 json!([{"type": "InternalIP", "address": "10.0.0.1"}, keyring.address()]);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_that_requires_encryption_is_enough() {
+    fn traffic_is_encrypted_if_either_node_requires_it() {
         use Protection::{Encrypted, Plain, Refused};
         let (old, new, strict) =
             (cidr("10.244.2.0/24"), cidr("10.244.3.0/24"), cidr("10.244.4.0/24"));

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn goes_round_and_skips_what_is_used() {
+    fn allocation_wraps_around_and_skips_used_addresses() {
         check(&[], None, Some(2));
         check(&[2, 3], None, Some(4));
         check(&[], Some(4), Some(5));
@@ -116,14 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn a_last_address_of_another_range_starts_over() {
+    fn allocation_restarts_when_the_last_address_is_outside_the_range() {
         let range = PodRange::parse("10.244.2.0/24").unwrap();
         let last = Some(Ipv4Addr::new(10, 9, 9, 9));
         assert_eq!(next_free(range, &BTreeSet::new(), last), Some(Ipv4Addr::new(10, 244, 2, 2)));
     }
 
     #[test]
-    fn reads_only_ranges_that_hold_pods() {
+    fn pod_range_rejects_malformed_or_unusable_cidrs() {
         for bad in ["10.0.0.0", "10.0.0.0/31", "10.0.0.0/7", "x/24", "10.0.0.0/x", "::/64"] {
             assert_eq!(PodRange::parse(bad), None, "{bad}");
         }

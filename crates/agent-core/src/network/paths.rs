@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_direct_path_is_used_where_it_carries_pods_addresses() {
+    fn direct_path_is_preferred_over_the_tunnel_when_it_works() {
         use Path::{Direct, Tunnel};
         assert_eq!(play(&mut known(Direct), 0..2, &[Direct, Tunnel]), (Direct, false));
         assert_eq!(play(&mut known(Direct), 0..2, &[Tunnel]), (Tunnel, false));
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_breaks_is_left_and_taken_again() {
+    fn broken_path_fails_over_and_is_reused_after_recovery() {
         use Path::{Direct, Tunnel};
         let mut paths = known(Direct);
         assert_eq!(play(&mut paths, 0..30, &BOTH), (Direct, false));
@@ -344,7 +344,7 @@ mod tests {
     /// The slots take turns while both work, and a node that has not learnt a new key keeps its
     /// connections by the old one.
     #[test]
-    fn encrypted_paths_take_turns() {
+    fn encrypted_path_switches_key_slot_only_when_the_new_one_works() {
         let slots = Slot::ALL.map(Path::Encrypted);
         let turn = |paths: &mut Paths, path| paths.set_peers(&[(range(), path)].into(), |_| path);
         let mut paths = known(Path::Direct);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clear_state_costs_few_probes_and_one_lost_packet_nothing() {
+    fn stable_path_needs_few_probes_and_tolerates_one_lost_packet() {
         let mut paths = known(Path::Direct);
         play(&mut paths, 0..5, &BOTH);
         let before = paths.sent;
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_of_strangers_count_for_nothing() {
+    fn invalid_probe_replies_are_ignored() {
         let mut paths = known(Path::Direct);
         let probes = paths.due(Timestamp(0));
         let before = paths.clone();

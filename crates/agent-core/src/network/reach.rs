@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_name_the_paths_and_the_nodes_that_are_missing() {
+    fn reachability_message_names_paths_and_unreachable_nodes() {
         let node = vec![IpAddr::from([10, 0, 0, 2])];
         let of = |reach: Reach| {
             let (is_ready, reason, text) = reach.words();

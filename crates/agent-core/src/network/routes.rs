@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn other_nodes_only_and_stale_ones_go() {
+    fn routes_cover_only_other_nodes_and_stale_routes_are_removed() {
         let nodes =
             [node("n1", "10.244.1.0/24", "10.0.0.1"), node("n2", "10.244.2.0/24", "10.0.0.2")];
         check(&nodes, &Routes::new(), expect!["10.244.2.0/24 0 via 10.0.0.2"]);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_path_in_use_comes_first_and_the_other_stays_for_probes() {
+    fn active_path_has_the_lowest_metric_and_the_other_is_kept_for_probes() {
         let peers = Peers::from([("10.244.2.0/24".parse().unwrap(), IpAddr::from([10, 0, 0, 2]))]);
         let of = |tunnel, path| -> Vec<String> {
             routes(&peers, tunnel, |_| path).into_iter().map(line).collect()
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_reach_each_other_by_one_family() {
+    fn routes_between_nodes_use_a_single_ip_family() {
         let both = |mut node: Node| {
             let addresses = node.status.as_mut().unwrap().addresses.as_mut().unwrap();
             let second = json!({"type": "InternalIP", "address": "10.0.0.9"});
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_packets_follow_but_for_the_direct_path() {
+    fn ipv6_routes_follow_the_ipv4_path_except_for_direct_routing() {
         let range: Cidr = "10.244.2.0/24".parse().unwrap();
         let peers = Peers::from([(range, IpAddr::from([10, 0, 0, 2]))]);
         let (pods, cluster) = ("fd00::/64".parse().unwrap(), "10.244.0.0/16".parse().unwrap());
@@ -351,7 +351,7 @@ mod tests {
 
     /// Not even when both devices are gone, and their entries with them.
     #[test]
-    fn packets_that_must_be_encrypted_never_take_another_route() {
+    fn encrypted_traffic_never_falls_back_to_a_plaintext_route() {
         let peers = Peers::from([("10.244.2.0/24".parse().unwrap(), IpAddr::from([10, 0, 0, 2]))]);
         let encrypted = Some(Path::Encrypted(Slot::Second));
         for tunnel in [Tunnel::Auto, Tunnel::Always, Tunnel::Never] {
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_cannot_divert_other_traffic() {
+    fn invalid_or_overlapping_pod_cidrs_get_no_route() {
         let nodes = [
             node("a", "0.0.0.0/0", "10.0.0.66"),
             node("b", "10.244.0.0/16", "10.0.0.66"),

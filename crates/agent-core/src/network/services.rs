@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_that_moves_changes_both_services_and_no_other() {
+    fn reassigned_endpoint_slice_changes_only_its_old_and_new_service() {
         let all = [service("a", "ClusterIP"), service("c", "ClusterIP"), slice("1", "a")];
         let mut objects: Objects = all.into_iter().collect();
         let before = Services::of(&objects);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_balanced_as_long_as_its_type_says_so() {
+    fn only_load_balancer_services_are_listed_as_balanced() {
         let all = [service("a", "LoadBalancer"), service("b", "NodePort"), slice("1", "a")];
         let mut objects: Objects = all.into_iter().collect();
         let mut services = Services::of(&objects);

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_above_its_request_leaves_before_one_of_lower_priority() {
+    fn pod_over_its_request_is_evicted_before_a_lower_priority_pod() {
         let asks = |memory: &str| json!({"requests": {"memory": memory}});
         let modest = (pod("modest", -5, asks("1Gi")), memory(1 << 20));
         let greedy = (pod("greedy", 100, asks("1Mi")), memory(2 << 20));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_names_what_was_used() {
+    fn eviction_message_reports_threshold_and_usage() {
         let shortage = Shortage {
             of: Signal::Memory,
             threshold: 100 << 20,
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_their_limits() {
+    fn empty_dir_and_ephemeral_storage_limits_are_enforced() {
         let limited = pod("p", 0, json!({"limits": {"ephemeral-storage": "3Mi"}}));
         let excess = |written: u64, volume: u64| {
             let one = |name: &str, bytes| [(name.to_owned(), bytes)].into();
@@ -246,7 +246,7 @@ mod tests {
         /// The evicted pod has the lowest priority of all pods that use more than they request, or
         /// of all pods if none does.
         #[test]
-        fn requests_protect(pods in proptest::collection::vec((0i32..4, 0u64..4, 0u64..4), 1..8)) {
+        fn pods_within_their_requests_are_evicted_last(pods in proptest::collection::vec((0i32..4, 0u64..4, 0u64..4), 1..8)) {
             let pods: Vec<(Pod, PodUse)> = pods
                 .iter()
                 .enumerate()

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_go_until_there_is_room() {
+    fn least_recently_used_images_are_removed_until_enough_space_is_free() {
         let images = [image("a", 4, 0), image("b", 4, 0), image("c", 4, 0), image("new", 4, 290)];
         let mut uses = ImageUses::default();
         let at = |seconds| Timestamp(0).plus_seconds(seconds);
@@ -140,7 +140,7 @@ mod tests {
         /// Images are deleted only if they are unused and old enough and the disk is too full, and
         /// no more of them than necessary.
         #[test]
-        fn no_more_goes_than_has_to(
+        fn image_gc_removes_no_more_images_than_necessary(
             sizes in proptest::collection::vec((1u64..20, 0i64..300, any::<bool>()), 0..10),
             percent in 0u64..=100,
         ) {

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn each_finding_says_how_to_mend_it() {
+    fn each_finding_includes_a_fix() {
         let bad = Machine {
             engine: Ok(Engine {
                 version: "19.03.8".into(),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn podman_is_not_taken_for_an_old_docker() {
+    fn podman_is_reported_as_unsupported_not_as_old_docker() {
         let podman = Engine { version: "4.3.1".into(), is_podman: true, ..Engine::default() };
         expect![[r#"
             Problem: the engine is Podman 4.3.1, which is not supported

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_outlives_its_cause_for_a_while() {
+    fn pressure_condition_persists_for_the_transition_period() {
         let (mut pressure, rules) = (Pressure::default(), EvictionRules::default());
         let at = Timestamp(0);
         assert_eq!(pressure.look(&supplies(1 << 29), &rules, at), None);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_soft_threshold_waits_for_its_grace() {
+    fn soft_threshold_evicts_only_after_its_grace_period() {
         let soft = (Threshold::Amount(500 << 20), Duration::from_secs(60));
         let rules = EvictionRules {
             soft: [(Signal::Memory, soft)].into(),
@@ -338,7 +338,7 @@ mod tests {
     proptest! {
         /// Only a supply below its threshold causes an eviction or a condition.
         #[test]
-        fn plenty_is_no_pressure(looks in proptest::collection::vec(
+        fn no_pressure_while_resources_are_above_their_thresholds(looks in proptest::collection::vec(
             (proptest::collection::vec(0u64..=100, 6), 0i64..1000), 1..20,
         )) {
             let rules = EvictionRules::default();

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_refuses_what_it_cannot_run_in_the_words_of_the_kubelet() {
+    fn admission_rejections_match_the_kubelet() {
         let taken = port(8080, "TCP", "");
         let half = requesting("cpu", "600m");
         let rule = |name: &str, why: &str| format!("Predicate {name} failed: node(s) {why}");
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_what_fits() {
+    fn pod_that_fits_is_admitted() {
         let taken = port(8080, "TCP", "192.0.2.1");
         let critical = json!({"priority": 2_000_000_000, "containers": [{"resources":
             {"requests": {"cpu": "1"}}}]});
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fewest_and_least_important_pods_make_way_for_a_critical_one() {
+    fn critical_pod_preempts_the_fewest_lowest_priority_pods() {
         let node = json!({"status": {"allocatable": {"cpu": "1", "pods": "9"}}});
         let node: Node = serde_json::from_value(node).unwrap();
         let with = |name: &str, cpu: &str, priority: i32| {
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_node_takes_no_pod_more() {
+    fn node_at_pod_capacity_rejects_with_out_of_pods() {
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
             "status": {"allocatable": {"pods": "1"}}});
         let (node, one) = (Object::from_value(&node).unwrap(), pod(json!({})));

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn doubles_from_ten_seconds_to_five_minutes_and_forgives_a_good_run() {
+    fn backoff_doubles_from_ten_seconds_to_five_minutes_and_resets_after_a_stable_run() {
         let mut delay = Duration::ZERO;
         let mut seen = vec![];
         for _ in 0..8 {

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_replaced_before_it_ends() {
+    fn token_is_refreshed_before_it_expires() {
         let at = |seconds: i64| Timestamp(seconds * 1000);
         for (life, next) in [(600, 480), (3607, 2885), (365 * 86_400, 86_400), (-5, 0)] {
             let token = Credential { text: "t".into(), expires: at(1000 + life), renew_at: None };
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_asks_for_each_token_once() {
+    fn identical_token_projections_are_requested_once() {
         let token = |token: serde_json::Value| json!({ "serviceAccountToken": token });
         let spec: PodSpec = serde_json::from_value(json!({ "containers": [], "volumes": [
             { "name": "a", "projected": { "sources": [

@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn values_come_from_maps_secrets_fields_and_resources() {
+    fn env_values_come_from_config_maps_secrets_fields_and_resources() {
         let field = |name: &str, path: &str| {
             json!({"name": name,
             "valueFrom": {"fieldRef": {"fieldPath": path}}})
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_as_kubernetes_names_it() {
+    fn missing_reference_errors_match_kubernetes() {
         let map = |name: &str, key: &str| {
             json!([{"name": "A",
             "valueFrom": {"configMapKeyRef": {"name": name, "key": key}}}])

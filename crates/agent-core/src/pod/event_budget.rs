@@ -53,12 +53,12 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_that_repeats_itself_is_heard_less_and_less() {
+    fn repeated_pod_events_are_rate_limited() {
         assert_eq!([allowed(10), allowed(25), allowed(290), allowed(3600)], [10, 25, 25, 25 + 11]);
     }
 
     #[test]
-    fn a_quiet_pod_has_all_of_it_again_and_no_more() {
+    fn event_budget_refills_up_to_the_burst_size() {
         let mut budget = Budget::new(Timestamp(0));
         let taken = (0..50).filter(|_| budget.take(Timestamp(0))).count();
         assert_eq!(taken, BURST as usize);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_neither_gives_nor_takes_for_ever() {
+    fn clock_set_back_neither_refills_nor_freezes_the_budget() {
         let mut budget = Budget::new(Timestamp(10_000_000));
         let taken = (0..50).filter(|_| budget.take(Timestamp(10_000_000))).count();
         assert_eq!(taken, BURST as usize);

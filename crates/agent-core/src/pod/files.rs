@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn own_settings_join_and_override() {
+    fn dns_config_and_host_aliases_are_merged_with_the_defaults() {
         check(
             json!({"subdomain": "db", "hostAliases": [{"ip": "1.2.3.4", "hostnames": ["a", "b"]}],
                 "dnsConfig": {"nameservers": ["1.1.1.1"], "searches": ["x"],
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_resolver_gives_way_to_those_of_the_pod() {
+    fn pod_nameservers_displace_the_fallback_resolver() {
         let spec = json!({"containers": [], "dnsConfig": {"nameservers": ["1.1.1.1", "8.8.8.8"]}});
         let dns = PodDns { nameserver: "10.96.0.10".parse().ok(), ..PodDns::default() };
         let text = resolv_conf(&serde_json::from_value(spec).unwrap(), "shop", &dns);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stub_of_the_node_is_not_for_pods() {
+    fn loopback_stub_resolver_of_the_node_is_not_passed_to_pods() {
         let of = |own: &str| node_resolv_conf(own.to_owned(), Some("nameserver 9.9.9.9".into()));
         assert_eq!(of("nameserver 127.0.0.53\n"), "nameserver 9.9.9.9");
         for own in ["nameserver 127.0.0.53\nnameserver 1.1.1.1\n", "search home\n"] {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn host_network_resolves_as_the_node() {
+    fn host_network_pod_uses_the_node_resolv_conf() {
         check(
             json!({"hostNetwork": true}),
             expect![[r#"

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn due_after_the_delay_and_then_each_period() {
+    fn probe_is_due_after_the_initial_delay_and_then_every_period() {
         let probe = spec(json!({"tcpSocket": {"port": 1}, "initialDelaySeconds": 5,
             "periodSeconds": 2}));
         let state = State::default();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_hold_the_result() {
+    fn result_changes_only_at_the_success_or_failure_threshold() {
         let probe = spec(json!({"tcpSocket": {"port": 1}, "successThreshold": 2,
             "failureThreshold": 3}));
         let mut state = State::default();

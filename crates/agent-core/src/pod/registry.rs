@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_hold_names_and_passwords() {
+    fn logins_are_parsed_from_image_pull_secrets() {
         let lines = |secret: &Secret| -> Vec<String> {
             let line = |l: &Login| format!("{} {} {}", l.registry, l.user, l.password);
             logins(secret).iter().map(line).collect()
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_exact_place_comes_first() {
+    fn most_specific_registry_match_comes_first() {
         let registries = [
             "index.docker.io",
             "reg.example.com",
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_with_many_stars_needs_neither_stack_nor_time() {
+    fn pattern_with_many_wildcards_matches_without_blowup() {
         let label = "a".repeat(60);
         assert!(matches(&"*".repeat(500_000), &label));
         assert!(matches(&"*a".repeat(30), &label));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_configuration_names_logins_and_helpers() {
+    fn docker_config_yields_logins_and_credential_helpers() {
         let config = json!({"credsStore": "pass", "credHelpers": {"ecr.example.com": "ecr-login"},
             "auths": {"acr.example.com": {"auth": "eDo=", "identitytoken": "t"}}});
         let config = ClientConfig::parse(config.to_string().as_bytes()).unwrap();

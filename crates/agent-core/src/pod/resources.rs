@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn classes() {
+    fn qos_class_follows_requests_and_limits() {
         let full = serde_json::json!({"limits": {"cpu": "1", "memory": "1Gi"}});
         let less = serde_json::json!({
             "limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}});
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_share_what_the_pod_has() {
+    fn pod_level_resources_are_shared_among_containers() {
         let spec = |whole: serde_json::Value, named: serde_json::Value| -> PodSpec {
             serde_json::from_value(serde_json::json!({"resources": whole, "containers": [
                 {"name": "a", "resources": named}, {"name": "b"}, {"name": "c"}]}))
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn kernel_values() {
+    fn resources_convert_to_cgroup_values_and_oom_score() {
         let memory = 4 << 30;
         let of = |json: serde_json::Value| {
             let r: ResourceRequirements = serde_json::from_value(json).unwrap();

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_containers_own_policy_comes_before_the_pods() {
+    fn container_restart_policy_overrides_the_pod_policy() {
         assert_eq!(restarts("Never", json!({}), &[0, 1]), [false, false]);
         assert_eq!(
             restarts("Never", json!({"restartPolicy": "OnFailure"}), &[0, 1]),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_come_before_policies() {
+    fn restart_policy_rules_override_the_restart_policy() {
         let with = |operator: &str| {
             let rule = json!({"action": "Restart",
                 "exitCodes": {"operator": operator, "values": [42]}});

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_name_can_have_its_domain() {
+    fn hostname_honors_set_hostname_as_fqdn_and_override() {
         let named = |more: Value| sandbox(more).hostname;
         assert_eq!(named(json!({"setHostnameAsFQDN": true})), "web-0");
         assert_eq!(named(json!({"subdomain": "web"})), "web-0");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_class_names_the_runtime() {
+    fn runtime_class_selects_the_runtime_handler() {
         let of = |name: &str| sandbox(json!({ "runtimeClassName": name }));
         assert_eq!(of("gpu").runtime.as_deref(), Some("nvidia"));
         assert_eq!(of("gone").refusal.as_deref(), Some("RuntimeClass \"gone\" not found"));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_makes_the_network_where_users_or_the_runtime_differ() {
+    fn docker_manages_the_network_for_user_namespaces_or_custom_runtimes() {
         let of = |spec: Value, has_own_users| sandbox(spec).network(has_own_users);
         assert_eq!(of(json!({}), false), NetworkMode::Bridge);
         assert_eq!(of(json!({}), true), NetworkMode::Engine);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn users_are_the_nodes_where_more_is_shared() {
+    fn user_namespace_mode_follows_host_users_and_host_network() {
         let of = |spec: Value| sandbox(spec).users;
         assert_eq!(of(json!({})), Users::Engine);
         assert_eq!(of(json!({"hostNetwork": true})), Users::Host);

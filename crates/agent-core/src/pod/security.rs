@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_overrules_its_pod() {
+    fn container_security_context_overrides_the_pod_context() {
         let pod = json!({"appArmorProfile": {"type": "Unconfined"},
             "seLinuxOptions": {"type": "t", "level": "s0"}, "runAsUser": 7});
         let own = json!({"appArmorProfile": {"type": "Localhost", "localhostProfile": "mine"},
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_kernel_lacks_is_refused() {
+    fn app_armor_profile_is_rejected_when_the_host_lacks_app_armor() {
         let none = SecurityModules::default();
         let refused = |pod: Value| security(pod, json!({})).options(none, None).err();
         let text = "Cannot enforce AppArmor: AppArmor is not enabled on the host".to_owned();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_alone_leaves_the_images_user() {
+    fn run_as_group_alone_keeps_the_image_user() {
         let group = security(json!({"runAsGroup": 5}), json!({}));
         assert_eq!(group.user("1000:1000"), "1000:5");
         assert_eq!(group.user("web"), "web:5");
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn strict_groups_need_a_group() {
+    fn strict_supplemental_groups_policy_requires_run_as_group() {
         let strict = json!({"supplementalGroupsPolicy": "Strict", "runAsUser": 5});
         assert!(security(strict, json!({})).refusal(None).is_some());
         let strict = json!({"supplementalGroupsPolicy": "Strict", "runAsGroup": 5});
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn modules_are_read_from_the_engines_list() {
+    fn security_modules_are_parsed_from_docker_security_options() {
         let list = ["name=apparmor", "name=seccomp,profile=default", "name=cgroupns"];
         let found = SecurityModules::of(&list.map(str::to_owned));
         assert_eq!(found, SecurityModules { app_armor: true, ..SecurityModules::default() });

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_knows_the_api_and_its_neighbours() {
+    fn service_env_vars_cover_the_api_server_and_service_links() {
         check(
             "shop",
             false,

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_s_own_pods_end_last() {
+    fn system_critical_pods_terminate_last() {
         let waves = waves(&pods(&[2_000_000_000, 0, -5, 7]), &[group(2_000_000_000), group(0)]);
         let uids: Vec<Vec<String>> = waves.into_iter().map(|wave| wave.pods).collect();
         assert_eq!(uids, [vec!["1", "2", "3"], vec!["0"]]);
@@ -78,7 +78,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_pod_ends_once_and_none_before_one_of_a_lower_group(
+        fn each_pod_terminates_once_in_priority_group_order(
             priorities in proptest::collection::vec(-3i32..9, 0..12),
             starts in proptest::collection::btree_set(-2i32..8, 1..4),
         ) {

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_of_a_file_has_the_name_of_its_node() {
+    fn static_pod_has_a_node_name_suffix_and_a_content_based_uid() {
         let first = pod(json!({})).unwrap();
         assert_eq!(first.key().to_string(), Key::of::<Pod>("default", "web-n1").to_string());
         assert_eq!(first.annotation(HASH), Some(first.uid()));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_run_says_its_field() {
+    fn invalid_static_pod_error_names_the_field() {
         let why = |spec| pod(spec).unwrap_err();
         let secret = json!({"volumes": [{"name": "v", "secret": {"secretName": "s"}}]});
         assert!(why(secret).starts_with("spec.volumes: "));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_shows_what_runs() {
+    fn mirror_pods_must_match_the_running_static_pods() {
         let own = pod(json!({})).unwrap();
         let mirror = |hash: &str| {
             let mut value = own.value();

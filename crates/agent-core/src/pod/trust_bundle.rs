@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn bundles_come_by_name_or_by_signer_and_labels() {
+    fn trust_bundles_are_selected_by_name_or_by_signer_and_labels() {
         assert_eq!(shown(json!({"name": "own"})), Ok(pem("own")));
         let all = json!({"signerName": "a/b", "labelSelector": {}});
         assert_eq!(shown(all), Ok(pem("one") + &pem("three") + &pem("two")));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_there_is_missed() {
+    fn missing_trust_bundle_is_an_error_unless_optional() {
         assert_eq!(
             shown(json!({"name": "gone"})),
             Err("clustertrustbundle \"gone\" not found".into())

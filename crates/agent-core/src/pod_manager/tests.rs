@@ -353,7 +353,7 @@ fn pod(name: &str, uid: &str) -> Value {
 }
 
 #[test]
-fn an_agent_that_dies_after_any_deed_leaves_no_trace_of_it() {
+fn agent_crash_after_any_side_effect_leaks_nothing() {
     // The number of changes without a crash.
     let whole = |objects: &[Value]| {
         let mut node = Node::new();
@@ -380,7 +380,7 @@ fn an_agent_that_dies_after_any_deed_leaves_no_trace_of_it() {
 }
 
 #[test]
-fn a_new_agent_adopts_and_removes_only_once_it_knows_what_is_desired() {
+fn restarted_agent_adopts_or_removes_pods_only_once_desired_state_is_known() {
     let mut node = Node::new();
     node.desire(&[pod("kept", "u1"), pod("orphan", "u2")]).rest();
     let deeds = node.machine.deeds.len();
@@ -417,7 +417,7 @@ fn a_restarted_agent_keeps_pods_ready_whether_status_or_containers_come_first() 
 }
 
 #[test]
-fn a_daemon_that_hangs_is_unknown_not_dead() {
+fn pod_status_is_kept_while_docker_hangs() {
     let mut node = Node::new();
     node.desire(&[pod("web", "u1")]).rest();
     let before = node.reports["web"].clone();
@@ -440,7 +440,7 @@ fn a_daemon_that_hangs_is_unknown_not_dead() {
 }
 
 #[test]
-fn a_pod_whose_step_met_a_short_hang_goes_on_at_once() {
+fn pod_start_resumes_immediately_after_a_short_docker_hang() {
     let mut node = Node::new();
     node.rest().desire(&[pod("web", "u1")]);
     node.machine.hangs = true;
@@ -453,7 +453,7 @@ fn a_pod_whose_step_met_a_short_hang_goes_on_at_once() {
 }
 
 #[test]
-fn a_sandbox_that_is_finished_for_an_earlier_agent_takes_no_address_twice() {
+fn late_sandbox_from_a_previous_agent_causes_no_duplicate_ip() {
     let mut earlier = Node::new();
     earlier.rest().desire(&[pod("late", "u2")]);
     while earlier.machine.deeds.last().is_none_or(|deed| deed != "sandbox late") {
@@ -472,7 +472,7 @@ fn a_sandbox_that_is_finished_for_an_earlier_agent_takes_no_address_twice() {
 }
 
 #[test]
-fn a_pod_with_a_stuck_container_keeps_its_status_and_holds_up_nobody() {
+fn pod_with_a_stuck_container_keeps_its_status_and_blocks_no_other_pod() {
     let mut node = Node::new();
     node.desire(&[pod("stuck", "u1")]).rest();
     let before = node.reports["stuck"].clone();
@@ -491,7 +491,7 @@ fn a_pod_with_a_stuck_container_keeps_its_status_and_holds_up_nobody() {
 }
 
 #[test]
-fn starts_are_bounded_and_all_pods_come() {
+fn concurrent_starts_are_limited_and_all_pods_start() {
     let mut node = Node::new();
     let pods: Vec<_> = (0..30).map(|n| pod(&format!("p{n}"), &format!("u{n}"))).collect();
     node.desire(&pods).rest();
@@ -501,7 +501,7 @@ fn starts_are_bounded_and_all_pods_come() {
 }
 
 #[test]
-fn a_successor_of_the_same_name_waits_for_its_elder() {
+fn pod_waits_for_its_same_name_predecessor_to_terminate() {
     let mut node = Node::new();
     node.desire(&[pod("db-0", "old")]).rest();
     node.machine.stubborn = true;
@@ -512,7 +512,7 @@ fn a_successor_of_the_same_name_waits_for_its_elder() {
 }
 
 #[test]
-fn a_pod_that_its_node_refuses_fails_at_once_and_disturbs_no_other() {
+fn pod_rejected_by_node_admission_fails_without_affecting_others() {
     let on_port = |name: &str, uid: &str| {
         let mut pod = pod(name, uid);
         pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 80}]);
@@ -546,7 +546,7 @@ fn a_pod_that_its_node_refuses_fails_at_once_and_disturbs_no_other() {
 }
 
 #[test]
-fn a_pod_makes_way_for_a_critical_one() {
+fn critical_pod_preempts_a_lower_priority_pod() {
     let machine = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
         "status": {"allocatable": {"pods": "2"}}});
     let mut node = Node::new();
@@ -563,7 +563,7 @@ fn a_pod_makes_way_for_a_critical_one() {
 }
 
 #[test]
-fn a_terminating_pod_stops_is_told_gone_and_does_not_come_back() {
+fn terminating_pod_is_stopped_reported_gone_and_not_restarted() {
     let mut node = Node::new();
     node.desire(&[pod("web", "u1")]).rest();
     assert_eq!(node.phase("web"), "Running");
@@ -583,7 +583,7 @@ fn a_terminating_pod_stops_is_told_gone_and_does_not_come_back() {
 }
 
 #[test]
-fn events_tell_a_start_and_a_crash_as_the_kubelet_does() {
+fn start_and_crash_events_match_the_kubelet() {
     let mut node = Node::new();
     let mut web = pod("web", "u1");
     web["spec"]["containers"].as_array_mut().unwrap().truncate(1);
@@ -622,7 +622,7 @@ fn written(node: &Node) -> String {
 }
 
 #[test]
-fn a_token_is_given_before_the_pod_starts_and_replaced_in_time() {
+fn token_is_written_before_pod_start_and_refreshed_before_expiry() {
     let mut node = Node::new();
     let begin = node.now;
     node.desire(&[with_token("web", "u1")]).rest();
@@ -642,7 +642,7 @@ fn a_token_is_given_before_the_pod_starts_and_replaced_in_time() {
 }
 
 #[test]
-fn a_token_that_is_not_given_holds_a_new_pod_back_and_disturbs_no_running_one() {
+fn token_request_failure_blocks_new_pods_but_not_running_ones() {
     let mut node = Node::new();
     node.desire(&[with_token("web", "u1")]).rest();
     let first = written(&node);
@@ -675,7 +675,7 @@ fn single(name: &str, uid: &str) -> Value {
 /// Pods that may run only once stop when the node loses its connection to all servers; the others
 /// keep running. Both run again when a server is back and still assigns them to this node.
 #[test]
-fn what_may_run_only_once_stops_without_word_from_a_server() {
+fn at_most_once_pods_are_fenced_when_servers_are_unreachable() {
     let mut node = Node::new();
     node.apply(Event::Heard(node.now));
     node.desire(&[pod("web", "u1"), single("db-0", "u2")]).wait(FENCE_SECONDS - 1);
@@ -696,7 +696,7 @@ fn what_may_run_only_once_stops_without_word_from_a_server() {
 /// A pod stops in the time that servers rely on, whatever its grace period, and also if it is being
 /// deleted already.
 #[test]
-fn a_fence_ends_what_does_not_want_to_stop() {
+fn fencing_overrides_the_termination_grace_period() {
     for goes_already in [false, true] {
         let mut node = Node::new();
         node.machine.stubborn = true;
@@ -719,7 +719,7 @@ fn a_fence_ends_what_does_not_want_to_stop() {
 
 /// After a start of the machine, the agent starts such a pod only when it has heard from a server.
 #[test]
-fn what_may_run_only_once_waits_for_the_first_word() {
+fn at_most_once_pods_wait_for_server_contact_after_boot() {
     let mut node = Node::new();
     node.desire(&[pod("web", "u1"), single("db-0", "u2")]).wait(600);
     assert_eq!(node.machine.running(), ["web-c-0", "web-d-0"]);
@@ -731,7 +731,7 @@ fn what_may_run_only_once_waits_for_the_first_word() {
 /// A pod with a volume on this node keeps running: no other node has its data, so no server starts
 /// it elsewhere.
 #[test]
-fn what_has_a_folder_of_this_node_runs_on_without_servers() {
+fn pods_with_local_volumes_are_not_fenced() {
     let mut node = Node::new();
     let mut db = single("db-0", "u1");
     let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-db-0"}});

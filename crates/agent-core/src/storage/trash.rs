@@ -126,7 +126,7 @@ mod tests {
 
     /// `kubectl delete pv` must not delete the data of a claim that pods use.
     #[test]
-    fn data_go_only_when_no_claim_has_them() {
+    fn volume_data_is_deleted_only_when_unclaimed_and_not_retained() {
         let is_removed = |objects: Objects| !to_remove(&objects, &[folder("u1")]).is_empty();
         let free = || json!(["local.mainstay.io/folder"]);
         assert!(is_removed(volume(true, free(), "Delete")));
@@ -137,7 +137,7 @@ mod tests {
 
     /// Must not happen: the volume that is being deleted takes its folder out of the trash again.
     #[test]
-    fn a_folder_leaves_the_trash_for_a_volume_that_stays() {
+    fn directory_is_restored_from_trash_only_for_a_non_terminating_volume() {
         let trash = [trashed("u1", 0), trashed("u2", 0)];
         assert_eq!(to_undelete(&volume(false, json!([]), "Delete"), &trash), [folder("u1")]);
         assert_eq!(to_undelete(&volume(true, json!([]), "Delete"), &trash), []);

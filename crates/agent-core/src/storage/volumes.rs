@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn config_maps_and_secrets() {
+    fn config_map_and_secret_volumes_become_files() {
         check(
             json!({"configMap": {"name": "cfg", "defaultMode": 0o400}}),
             expect![[r#"
@@ -662,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn projected_and_downward() {
+    fn projected_volume_combines_config_map_secret_and_downward_api() {
         check(
             json!({"projected": {"sources": [
                 {"configMap": {"name": "cfg", "items": [{"key": "a", "path": "a"}]}},
@@ -681,7 +681,7 @@ mod tests {
 
     /// As in the kubelet, only the user of the containers can read the token.
     #[test]
-    fn tokens_are_files_of_who_reads_them() {
+    fn token_file_owner_and_mode_follow_the_security_context() {
         let token = |audience: Value| json!({"serviceAccountToken": {"path": "token", "audience": audience}});
         let api = json!({"serviceAccountToken": {"path": "token", "expirationSeconds": 3607}});
         let volume = |source: &Value| json!({"projected": {"sources": [source]}});
@@ -716,7 +716,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_and_its_certificate_are_files_together_or_apart() {
+    fn pod_certificate_is_projected_as_a_bundle_or_separate_files() {
         check(
             json!({"projected": {"sources": [{"podCertificate": {
                 "signerName": "a.b/c", "keyType": "ED25519", "credentialBundlePath": "both.pem",
@@ -735,7 +735,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_made_says_why() {
+    fn volume_setup_errors_give_the_reason() {
         for (volume, message) in [
             (json!({"configMap": {"name": "gone"}}), "configmap \"gone\" not found"),
             (json!({"secret": {"secretName": "gone"}}), "secret \"gone\" not found"),
@@ -769,7 +769,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_names_the_content() {
+    fn volume_hash_depends_on_the_content() {
         let mode = |m: i32| spec_of(json!({"configMap": {"name": "cfg", "defaultMode": m}})).hash();
         assert_eq!(mode(0o644), mode(0o644));
         assert_ne!(mode(0o644), mode(0o600));

@@ -62,7 +62,7 @@ fn a_deadline_can_be_shortened_while_the_pod_runs() {
 
 /// A pod that ended in time does not count as late, even if the agent was away at that moment.
 #[test]
-fn a_pod_that_ended_in_time_is_not_late() {
+fn pod_that_finished_before_its_deadline_is_not_marked_deadline_exceeded() {
     let mut world = with_deadline(60);
     world.pod["spec"]["restartPolicy"] = json!("Never");
     world.seen.start_time = Some(world.now);

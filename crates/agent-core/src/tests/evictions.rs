@@ -13,7 +13,7 @@ fn lacks_memory() -> Eviction {
 }
 
 #[test]
-fn an_evicted_pod_fails_once_it_has_stopped_and_says_why() {
+fn evicted_pod_is_marked_failed_with_a_reason_after_it_stops() {
     let mut world = World::new(one(json!({})));
     world.settle();
     world.eviction = Some(lacks_memory());
@@ -48,7 +48,7 @@ fn an_evicted_pod_fails_once_it_has_stopped_and_says_why() {
 
 /// The pod's volumes may have filled the disk, and the servers may not answer.
 #[test]
-fn an_evicted_pod_gives_its_disk_back_when_that_is_full() {
+fn evicted_pod_is_cleaned_up_when_the_disk_is_full() {
     let mut world = World::new(one(json!({})));
     world.settle();
     world.seen.disk_is_full = true;
@@ -63,7 +63,7 @@ fn an_evicted_pod_gives_its_disk_back_when_that_is_full() {
 }
 
 #[test]
-fn what_ended_pods_left_goes_when_the_disk_is_full() {
+fn finished_pods_are_cleaned_up_when_the_disk_is_full() {
     let mut spec = one(json!({}));
     spec["restartPolicy"] = "Never".into();
     let mut world = World::new(spec);

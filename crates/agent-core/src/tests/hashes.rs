@@ -8,7 +8,7 @@ use serde_json::json;
 use super::World;
 
 #[test]
-fn descriptions_keep_their_hashes() {
+fn container_and_volume_spec_hashes_are_stable() {
     let mut world = World::new(json!({
         "volumes": [
             {"name": "cfg", "configMap": {"name": "cfg", "defaultMode": 420}},

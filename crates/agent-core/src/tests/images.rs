@@ -43,7 +43,7 @@ fn images_of_volumes_are_pulled_first() {
 }
 
 #[test]
-fn an_image_that_must_not_be_pulled_is_missed() {
+fn missing_volume_image_with_pull_policy_never_reports_err_image_never_pull() {
     let mut world = world("Never");
     world.settle();
     world.check(expect![[r#"

@@ -8,7 +8,7 @@ use super::{World, one};
 /// The container waits with an error while the path is invalid, and starts once the annotation is
 /// corrected.
 #[test]
-fn a_path_that_cannot_be_waits_until_it_is_mended() {
+fn container_waits_until_an_invalid_sub_path_expr_is_fixed() {
     let mut spec = one(json!({
         "env": [{"name": "DIR", "valueFrom": {"fieldRef":
             {"fieldPath": "metadata.annotations['dir']"}}}],
@@ -47,7 +47,7 @@ fn a_path_that_cannot_be_waits_until_it_is_mended() {
 }
 
 #[test]
-fn what_is_unknown_names_no_folder() {
+fn sub_path_expr_with_an_undefined_variable_is_an_error() {
     let mounts = json!({"volumeMounts":
         [{"name": "v", "mountPath": "/v", "subPathExpr": "$(NOBODY)"}]});
     let run = World::new(one(mounts)).want().app.remove(0).run;

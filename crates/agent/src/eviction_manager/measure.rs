@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_counts_are_read() {
+    fn available_memory_and_pids_are_parsed_from_proc() {
         let meminfo = "MemTotal:  2048 kB\nMemFree: 10 kB\nMemAvailable:   1024 kB\n";
         let left = Supply { available: 1 << 20, capacity: 2 << 20 };
         assert_eq!(memory_left(meminfo), Some(left));

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn expired_folders_go_first_and_then_the_oldest_one_by_one() {
+    async fn trash_erases_expired_directories_first_then_the_oldest() {
         let dir = tempfile::tempdir().unwrap();
         let folders = ClaimDirectories::new(dir.path());
         let retention = Retention(Duration::from_secs(3600));

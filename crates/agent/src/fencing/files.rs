@@ -141,7 +141,7 @@ mod tests {
 
     /// Must not happen: the leader retires a roster that a restarted agent uses again.
     #[test]
-    fn a_roster_that_is_not_on_the_disk_is_not_acknowledged() {
+    fn unpersisted_roster_is_not_acknowledged() {
         let memory = tempfile::tempdir().unwrap();
         let mut files = FenceFiles::new(&memory.path().join("missing"), memory.path());
         let roster = Roster { cluster: "one".into(), serial: Revision(7), members: [].into() };

@@ -35,7 +35,7 @@ fn balanced(ip: Ipv4Addr, more: &Value) -> Object {
 }
 
 #[tokio::test]
-async fn a_service_answers_at_the_nodes_port() {
+async fn load_balancer_service_is_reachable_on_the_node_address() {
     if !may_run() {
         return;
     }
@@ -81,7 +81,7 @@ async fn a_service_answers_at_the_nodes_port() {
 }
 
 #[tokio::test]
-async fn a_node_takes_an_address_over() {
+async fn node_takes_over_a_load_balancer_ip() {
     if !may_run() {
         return;
     }
@@ -106,7 +106,7 @@ async fn a_node_takes_an_address_over() {
 }
 
 #[tokio::test]
-async fn a_node_says_whether_it_has_pods() {
+async fn health_check_node_port_reports_local_endpoints() {
     if !may_run() {
         return;
     }

@@ -17,7 +17,7 @@ const POD: Ipv4Addr = Ipv4Addr::new(10, 244, 1, 7);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 244, 1, 1);
 
 #[tokio::test]
-async fn a_pod_stays_connected_until_it_ends() {
+async fn pod_stays_attached_to_the_bridge_until_it_is_removed() {
     if !may_run() {
         return;
     }

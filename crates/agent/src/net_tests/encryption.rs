@@ -151,7 +151,7 @@ fn pass([from, to]: &mut [TcpStream; 2], words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pods_reach_other_nodes_encrypted_on_any_network() {
+async fn cross_node_pod_traffic_is_encrypted_on_any_network() {
     if !may_run() {
         return;
     }

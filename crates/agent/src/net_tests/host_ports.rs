@@ -25,7 +25,7 @@ fn port(ip: Ipv4Addr, host_ip: &str) -> Vec<HostPort> {
 }
 
 #[tokio::test]
-async fn a_node_answers_for_its_pods() {
+async fn host_ports_forward_to_pods() {
     if !may_run() {
         return;
     }

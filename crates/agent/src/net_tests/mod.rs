@@ -92,7 +92,7 @@ async fn opened_in(family: Family, lab: &Lab) -> Rules {
 }
 
 #[tokio::test]
-async fn the_kernel_takes_every_kind_of_rule() {
+async fn kernel_accepts_every_rule_type() {
     if !may_run() {
         return;
     }
@@ -135,7 +135,7 @@ async fn the_kernel_takes_every_kind_of_rule() {
 }
 
 #[tokio::test]
-async fn services_answer_from_everywhere() {
+async fn services_are_reachable_from_pods_nodes_and_outside() {
     if !may_run() {
         return;
     }
@@ -193,7 +193,7 @@ async fn services_answer_from_everywhere() {
 }
 
 #[tokio::test]
-async fn policies_and_affinity_hold() {
+async fn traffic_policies_and_session_affinity_are_enforced() {
     if !may_run() {
         return;
     }
@@ -238,7 +238,7 @@ async fn policies_and_affinity_hold() {
 }
 
 #[tokio::test]
-async fn docker_isolation_does_not_bite() {
+async fn docker_isolation_rules_do_not_block_pod_traffic() {
     if !may_run() {
         return;
     }
@@ -265,7 +265,7 @@ async fn docker_isolation_does_not_bite() {
 }
 
 #[tokio::test]
-async fn what_others_change_is_repaired() {
+async fn externally_modified_rules_are_repaired() {
     if !may_run() {
         return;
     }
@@ -301,7 +301,7 @@ async fn what_others_change_is_repaired() {
 }
 
 #[tokio::test]
-async fn a_large_set_is_repaired_by_samples() {
+async fn large_ruleset_is_checked_by_sampling_and_repaired() {
     if !may_run() {
         return;
     }
@@ -338,7 +338,7 @@ async fn a_large_set_is_repaired_by_samples() {
 }
 
 #[tokio::test]
-async fn a_new_agent_removes_what_an_old_one_left_and_clean_leaves_nothing() {
+async fn new_agent_removes_stale_rules_and_cleanup_removes_all() {
     if !may_run() {
         return;
     }
@@ -441,7 +441,7 @@ async fn udp_clients_follow_the_endpoints() {
 }
 
 #[tokio::test]
-async fn host_settings_are_made_and_said() {
+async fn host_sysctls_are_set_and_reported() {
     if !may_run() {
         return;
     }
@@ -462,7 +462,7 @@ async fn host_settings_are_made_and_said() {
 }
 
 #[tokio::test]
-async fn routes_come_and_go() {
+async fn routes_are_added_and_removed() {
     if !may_run() {
         return;
     }
@@ -640,7 +640,7 @@ fn desired(generation: u64, endpoints: &[(Ipv4Addr, &str)]) -> ProxyInput {
 }
 
 #[tokio::test]
-async fn the_proxy_programs_the_newest_and_repairs() {
+async fn proxy_programs_the_latest_state_and_repairs_flushed_rules() {
     if !may_run() {
         return;
     }
@@ -679,7 +679,7 @@ async fn the_proxy_programs_the_newest_and_repairs() {
 }
 
 #[tokio::test]
-async fn a_failure_is_said_and_nothing_is_confirmed() {
+async fn programming_failure_is_reported_and_no_revision_is_confirmed() {
     let nowhere = Netns::at("/run/netns/mainstay-there-is-no-such-namespace");
     let folder = tempfile::tempdir().unwrap();
     let proxy = Proxy::start(config_in(nowhere, facts(), network(), folder.path()));

@@ -65,7 +65,7 @@ fn any_service() -> impl Strategy<Value = Vec<Object>> {
 
 /// Must not happen: the kernel refuses a change, or holds something else after it.
 #[tokio::test]
-async fn any_set_follows_any_other() {
+async fn kernel_accepts_transitions_between_arbitrary_rulesets() {
     if !may_run() {
         return;
     }

@@ -249,7 +249,7 @@ async fn pods_reach_other_nodes_on_any_network() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machines_with_ipv6_alone_carry_both_families() {
+async fn ipv6_only_nodes_carry_ipv4_and_ipv6_pod_traffic() {
     if !may_run() {
         return;
     }
@@ -299,7 +299,7 @@ async fn pods_reach_each_other_again_after_a_link_has_flapped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_table_of_connections_is_named_until_it_has_room() {
+async fn full_conntrack_table_is_reported_until_it_drains() {
     /// The kernel's own limit on large machines. Only the whole machine can have another.
     const ENTRIES_MAX: u64 = 262_144;
     if !may_run() {

@@ -210,7 +210,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[tokio::test]
-async fn policies_allow_what_they_say_and_nothing_else() {
+async fn network_policies_allow_only_the_specified_traffic() {
     if !may_run() {
         return;
     }

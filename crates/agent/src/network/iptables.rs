@@ -540,7 +540,7 @@ mod tests {
     /// Must not happen: a connection reaches a pod before the rules that accept and masquerade it
     /// exist, because the kernel treats every packet like the first.
     #[test]
-    fn what_lets_through_and_masquerades_is_placed_before_what_translates() {
+    fn accept_and_masquerade_jumps_are_installed_before_dnat_jumps() {
         let chains: Vec<_> = jumps_by_chain().into_iter().map(|(chain, _)| chain).collect();
         let (raw, filter, nat) = (Table::Raw, Table::Filter, Table::Nat);
         let order = [

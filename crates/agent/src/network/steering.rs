@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mask_has_no_processor_beyond_the_last() {
+    fn cpu_mask_ends_at_the_highest_cpu() {
         for (list, wanted) in [
             ("0\n", "00000001"),
             ("0-3,8\n", "000001ff"),

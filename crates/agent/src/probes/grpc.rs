@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_is_a_message_with_its_length() {
+    fn health_check_request_is_length_prefixed() {
         assert_eq!(question(""), [0, 0, 0, 0, 0]);
         assert_eq!(question("db"), [&[0, 0, 0, 0, 4, 10, 2][..], b"db"].concat());
         let long = question(&"x".repeat(200));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_mean_what_the_kubelet_says() {
+    fn health_responses_are_interpreted_as_by_the_kubelet() {
         let outcome = |status: &str, body: &[u8]| {
             let mut trailers = HeaderMap::new();
             trailers.insert("grpc-status", status.parse().unwrap());
@@ -142,7 +142,7 @@ mod tests {
 
     /// A server that answers like gRPC servers, over a real connection.
     #[tokio::test]
-    async fn a_server_is_asked_over_http2() {
+    async fn grpc_probe_works_over_http2() {
         use std::convert::Infallible;
 
         use http_body_util::StreamBody;

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_status_decides() {
+    async fn http_probe_result_follows_the_status_code() {
         let ok = server("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
         assert_eq!(check(get(ok), 60_000).await, Ok(()));
         let moved = server("HTTP/1.1 302 Found\r\nlocation: /x\r\ncontent-length: 0\r\n\r\n").await;
@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silence_ends_at_the_deadline_and_tcp_needs_no_answer() {
+    async fn http_probe_times_out_and_tcp_probe_needs_no_response() {
         let silent = server("").await;
         assert_eq!(check(get(silent), 50).await, Err("timed out after 0s".to_owned()));
         assert_eq!(check(Action::Tcp { host: None, port: silent }, 60_000).await, Ok(()));
     }
 
     #[tokio::test]
-    async fn nobody_there_is_a_failure() {
+    async fn probe_fails_on_a_closed_port_or_missing_pod_ip() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         drop(listener);

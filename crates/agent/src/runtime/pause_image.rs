@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sandbox_program_runs_until_it_is_killed() {
+    fn pause_binary_runs_until_killed() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pause");
         std::fs::write(&path, program()).unwrap();
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_content_gives_the_same_bytes() {
+    fn pause_image_is_reproducible_and_small() {
         assert_eq!(sandbox().unwrap(), sandbox().unwrap());
         assert!(sandbox().unwrap().len() < 16 << 10);
     }

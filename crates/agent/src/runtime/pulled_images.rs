@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_pulled_is_known_to_the_next_agent() {
+    fn pulled_image_records_survive_an_agent_restart() {
         let dir = tempfile::tempdir().unwrap();
         let open = || PulledImages::open(dir.path().join("pulled.json"));
         let images = open();

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_parts_of_a_node() {
+    fn request_paths_map_to_node_subresources() {
         for (path, expected) in [
             ("/metrics", "metrics"),
             ("/metrics/cadvisor", "metrics"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bearer_tokens_are_tokens() {
+    fn only_the_bearer_scheme_yields_a_token() {
         let of = |value: &str| {
             let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]);
             token(&headers).map(str::to_owned)

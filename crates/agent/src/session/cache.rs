@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_saved_is_known_again() {
+    fn desired_state_cache_round_trips() {
         let (dir, memory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let cache = Cache::new(dir.path(), memory.path());
         assert_eq!(cache.load().unwrap(), None);
@@ -115,7 +115,7 @@ mod tests {
 
     /// Must not happen: the disk of a node contains Secrets.
     #[test]
-    fn secrets_are_known_again_and_never_on_the_disk() {
+    fn secrets_are_cached_in_memory_and_never_on_disk() {
         let (dir, memory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let cache = Cache::new(dir.path(), memory.path());
         let secret = json!({

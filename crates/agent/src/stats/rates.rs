@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_is_counted_between_two_looks() {
+    fn cpu_rate_is_computed_between_two_samples() {
         let at = Instant::now();
         let sample = |seconds: u64, cpu_seconds, containers| Sample {
             at: at + Duration::from_secs(seconds),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernels_counts_are_read() {
+    fn node_cpu_and_memory_are_parsed_from_proc() {
         let stat = "cpu  100 20 30 4000 500 6 7 8 90 10\ncpu0 1 2 3\n";
         let meminfo = "MemTotal:  2048 kB\nMemFree: 10 kB\nMemAvailable:   1024 kB\n";
         let counts = counts(stat, meminfo);

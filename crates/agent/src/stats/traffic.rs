@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_port_of_a_pod_counts_the_other_way_round() {
+    fn host_veth_counters_are_swapped_for_the_pod() {
         let text = "Inter-|   Receive\n face |bytes\n    lo: 9 9 0 0 0 0 0 0 9 9 0 0 0 0 0 0\n\
                     pod0af40105: 100 2 3 4 0 0 0 0 500 6 7 8 0 0 0 0\n";
         let counters = |[bytes, packets, errors, dropped]: [u64; 4]| Counters {

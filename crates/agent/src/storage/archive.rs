@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn data_are_replaced_whole_or_not_at_all() {
+    fn restore_replaces_data_atomically() {
         let dir = tempfile::tempdir().unwrap();
         let folders = ClaimDirectories::new(dir.path());
         for id in ["one", "two"] {

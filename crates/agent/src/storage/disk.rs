@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_serves_while_nobody_says_what_it_should_be() {
+    fn existing_volume_content_is_used_while_its_source_is_unavailable() {
         let (_dir, disk) = disk();
         let unknown = || VolumeSpec { source: Err("no token".into()), ..files(&[], true) };
         let refused = disk.mount_source(&pod(vec![unknown()]), &mount("")).unwrap_err();
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn files_change_all_at_once_and_leave_nothing_behind() {
+    fn volume_files_update_atomically_without_leftovers() {
         let (_dir, disk) = disk();
         let want = pod(vec![files(&[("a", "1"), ("x/y", "2")], false)]);
         disk.write(&want).unwrap();
@@ -553,7 +553,7 @@ mod tests {
 
     /// Only root can change the owner of files; other users skip this test.
     #[test]
-    fn a_group_reads_files_and_writes_directories() {
+    fn fs_group_can_read_files_and_write_directories() {
         let (dir, disk) = disk();
         let probe = dir.path().join("probe");
         fs::write(&probe, "").unwrap();
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sub_path_that_becomes_a_link_still_shows_the_volume() {
+    fn sub_path_mount_is_unaffected_by_a_later_symlink_swap() {
         with_own_mounts(|| {
             let (dir, disk) = disk();
             let want = pod(vec![empty(None)]);
@@ -662,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_lead_elsewhere() {
+    fn pod_uids_with_path_traversal_are_rejected() {
         let (_dir, disk) = disk();
         for bad in ["", "..", "a/b", ".hidden", "/etc"] {
             assert!(disk.pod(bad).is_err(), "{bad:?}");

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_newest_version_that_mounts_is_chosen() {
+    async fn newest_mountable_nfs_version_is_chosen() {
         let only = |offered: &'static str| {
             move |version: &'static str| {
                 let (program, status, stderr) = Default::default();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_in_the_mount_options_holds() {
+    fn explicit_nfs_version_in_mount_options_is_detected() {
         for option in ["nfsvers=3", "hard,vers=4.1", "v4.1", "proto=udp"] {
             assert!(has_version(&[option.to_owned()]), "{option}");
         }

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_innermost_mount_decides() {
+    fn quota_support_is_decided_by_the_innermost_mount() {
         let mounts = "\
 22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard
 23 22 0:21 / /run rw - tmpfs tmpfs rw,size=100k

@@ -71,7 +71,7 @@ impl World {
 
 /// The errors equal the answers of Kubernetes 1.37.1 to the same documents.
 #[test]
-fn what_is_refused_is_refused_in_kubernetes_words() {
+fn admission_errors_match_kubernetes() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/oracle/access");
     let cases = [
         "admission-policy-denies",
@@ -109,7 +109,7 @@ fn what_is_refused_is_refused_in_kubernetes_words() {
 }
 
 #[test]
-fn containers_get_the_defaults_of_their_namespace() {
+fn limit_range_defaults_are_applied_to_containers() {
     let mut world = World::new();
     world
         .create(json!({
@@ -149,7 +149,7 @@ fn containers_get_the_defaults_of_their_namespace() {
 
 /// The pod gets the same fields as in Kubernetes 1.37.1.
 #[test]
-fn a_runtime_class_adds_to_its_pods_and_must_exist() {
+fn runtime_class_must_exist_and_adds_overhead_and_scheduling() {
     let mut world = World::new();
     let class = json!({
         "apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "boxed"},
@@ -183,7 +183,7 @@ fn a_runtime_class_adds_to_its_pods_and_must_exist() {
 }
 
 #[test]
-fn two_servers_at_once_do_not_spend_a_quota_twice() {
+fn concurrent_admissions_cannot_exceed_a_quota() {
     let mut world = World::new();
     world
         .create(json!({
@@ -204,7 +204,7 @@ fn two_servers_at_once_do_not_spend_a_quota_twice() {
 }
 
 #[test]
-fn a_quota_counts_what_is_in_its_scope() {
+fn quota_counts_only_objects_in_its_scope() {
     let mut world = World::new();
     world
         .create(json!({
@@ -224,7 +224,7 @@ fn a_quota_counts_what_is_in_its_scope() {
 }
 
 #[test]
-fn the_baseline_takes_ordinary_pods_and_no_privileged_ones() {
+fn baseline_pod_security_rejects_privileged_pods() {
     let mut world = World::new();
     world
         .create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "safe",
@@ -255,7 +255,7 @@ fn the_baseline_takes_ordinary_pods_and_no_privileged_ones() {
 }
 
 #[test]
-fn a_node_writes_itself_and_not_its_taints() {
+fn node_can_update_its_own_object_but_not_its_taints() {
     let state = State::default();
     let user =
         User::of(&Peer { user: "system:node:n1".into(), groups: vec!["system:nodes".into()] });
@@ -289,7 +289,7 @@ fn a_node_writes_itself_and_not_its_taints() {
 }
 
 #[test]
-fn a_node_asks_for_certificates_of_its_own_pods_and_only_signers_answer() {
+fn nodes_request_certificates_only_for_own_pods_and_only_signers_issue_them() {
     let mut world = World::new();
     let mut create = |value: Value| {
         let object = world.create(value).unwrap().0;
@@ -376,7 +376,7 @@ const DENIED: &str = "422 configmaps \"a\" is forbidden: ValidatingAdmissionPoli
                       'b' denied request: ";
 
 #[test]
-fn policies_see_who_writes_what_and_where() {
+fn validating_policies_evaluate_user_object_variables_and_match_conditions() {
     let mut world = World::new();
     let validations = json!({
         "matchConditions": [{"name": "data", "expression": "has(object.data)"}],
@@ -404,7 +404,7 @@ fn policies_see_who_writes_what_and_where() {
 }
 
 #[test]
-fn a_policy_that_fails_refuses_unless_it_says_otherwise() {
+fn policy_evaluation_error_follows_failure_policy() {
     for (policy_of, expected) in [
         (
             "Fail",
@@ -423,7 +423,7 @@ fn a_policy_that_fails_refuses_unless_it_says_otherwise() {
 }
 
 #[test]
-fn bindings_warn_select_and_bring_parameters() {
+fn policy_bindings_support_warnings_selectors_and_params() {
     let mut world = World::new();
     world.create(map("limits", json!({"most": "1"}))).unwrap();
     let spec = || {
@@ -458,7 +458,7 @@ fn bindings_warn_select_and_bring_parameters() {
 
 /// Policies judge changes and deletions, and do not judge policies.
 #[test]
-fn policies_are_asked_of_what_changes_and_goes() {
+fn policies_apply_to_updates_and_deletes_but_not_to_policies() {
     let mut world = World::new();
     let (live, _) = world.create(map("a", json!({"x": "1"}))).unwrap();
     let spec = json!({

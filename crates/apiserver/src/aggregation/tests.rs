@@ -181,7 +181,7 @@ async fn an_extension_server_gets_the_authorized_user_and_no_header_of_the_clien
 }
 
 #[test]
-fn a_group_that_a_header_would_change_is_refused() {
+fn group_names_with_padding_or_newlines_are_not_forwarded() {
     for group in [" system:masters", "system:masters\t", "a\r\nx-remote-group: b"] {
         let user = User::named("jane", vec![group.to_owned()]);
         let refusal = on_behalf_of(&user, request("GET", WARDLE, &[], "")).unwrap_err();
@@ -202,7 +202,7 @@ async fn ambiguous_paths_and_redirects_are_not_passed_on() {
 }
 
 #[tokio::test]
-async fn watches_and_upgraded_connections_are_streams() {
+async fn watches_and_upgrades_are_streamed_from_the_extension_server() {
     let front = routers(wardle()).tls;
     let watch = front.answer(request("GET", &format!("{WARDLE}/fischers?watch=1"), &[], "")).await;
     assert_eq!(watch.into_body().into_data_stream().next().await.unwrap().unwrap(), "ADDED\n");
@@ -284,7 +284,7 @@ async fn only_the_metrics_of_the_built_in_groups_can_be_replaced() {
 }
 
 #[tokio::test]
-async fn an_api_service_is_written_with_every_verb() {
+async fn api_service_supports_crud_and_status_updates() {
     let backend = &Fake::with_extension(&Cluster::empty(), extension());
     let (one, status) = (&format!("{SERVICES}/{NAME}"), &format!("{SERVICES}/{NAME}/status"));
     done(backend, "POST", SERVICES, "json", registration("wardle.example.com", "v1alpha1")).await;

@@ -60,7 +60,7 @@ fn check(event: &Option<Value>, expected: Expect) {
 }
 
 #[test]
-fn an_event_says_who_what_when_and_how_it_ended() {
+fn audit_event_records_user_object_time_and_response() {
     let mut request =
         request_facts("PUT", "/apis/apps/v1/namespaces/shop/deployments/web/status?dryRun=All");
     request.seen_as = Some(User::anonymous());
@@ -119,7 +119,7 @@ fn an_event_says_who_what_when_and_how_it_ended() {
 }
 
 #[test]
-fn a_failure_says_why_and_a_stream_what_it_begins() {
+fn audit_records_failure_reasons_and_the_start_of_streams() {
     let request = request_facts("POST", "/api/v1/namespaces/shop/pods/web-1/exec?command=sh");
     assert!(request.is_told_early());
     let early = (Stage::RequestReceived, request.at);
@@ -158,7 +158,7 @@ fn a_failure_says_why_and_a_stream_what_it_begins() {
 }
 
 #[test]
-fn what_happens_all_the_time_and_changes_nothing_is_not_written() {
+fn health_checks_and_event_writes_are_not_audited() {
     for (method, uri) in [
         ("GET", "/readyz?verbose"),
         ("GET", "/livez/ping"),
@@ -175,7 +175,7 @@ fn what_happens_all_the_time_and_changes_nothing_is_not_written() {
 }
 
 #[test]
-fn bodies_are_written_when_asked_for_and_never_with_credentials() {
+fn request_level_audit_logs_bodies_but_never_credentials() {
     let pod = json!({"kind": "Pod", "metadata": {"name": "p"}, "spec": {"nodeName": "n1"}});
     let pods = request_facts("POST", "/api/v1/namespaces/a/pods");
     let of = |request: &RequestFacts, body: &Value, level| {
@@ -218,7 +218,7 @@ fn bodies_are_written_when_asked_for_and_never_with_credentials() {
 }
 
 #[test]
-fn what_is_long_is_cut_and_what_is_secret_is_hidden() {
+fn long_values_are_truncated_and_secrets_are_redacted() {
     let long = json!({"kind": "Pod", "spec": {"x": "y".repeat(70_000)}});
     let pods = request_facts("POST", "/api/v1/namespaces/a/pods");
     let cut = event(&pods, Some(&sent(&long)), None, AuditLevel::Request, END).unwrap();
@@ -275,7 +275,7 @@ async fn lines(file: &Path, count: usize) -> Vec<Value> {
 /// No content of a Secret is in the log, whatever the request; the log still has the user, under
 /// the id that the answer carries.
 #[tokio::test]
-async fn a_log_holds_what_was_done_and_no_secret() {
+async fn audit_log_records_requests_without_secret_data() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("audit.log");
     let audit = Audit::open(settings(&file)).unwrap();
@@ -340,7 +340,7 @@ async fn a_log_holds_what_was_done_and_no_secret() {
 /// Refused requests are audited too: those with a wrong token, and those with a forbidden
 /// impersonation.
 #[tokio::test]
-async fn those_who_do_not_come_in_are_written_too() {
+async fn rejected_tokens_and_impersonations_are_audited() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("audit.log");
     let audit = Audit::open(settings(&file)).unwrap();
@@ -371,7 +371,7 @@ async fn those_who_do_not_come_in_are_written_too() {
 
 /// A full disk blocks no request, and a metric counts the missing lines.
 #[tokio::test]
-async fn a_file_that_takes_nothing_is_told_and_blocks_nobody() {
+async fn full_audit_disk_is_counted_in_metrics_and_blocks_no_request() {
     let audit = Audit::open(settings(Path::new("/dev/full"))).unwrap();
     let app = routers(Fake::audited(&Cluster::web(), audit)).tls;
     let ask = |uri: &'static str| {
@@ -403,7 +403,7 @@ async fn a_file_that_takes_nothing_is_told_and_blocks_nobody() {
 /// A writer that hangs fills the queue; then one request waits for a short time, and the others do
 /// not.
 #[tokio::test]
-async fn a_queue_that_nobody_empties_delays_one_request_shortly() {
+async fn stuck_audit_writer_drops_events_after_one_short_wait() {
     let (audit, _stuck) = Audit::stuck();
     for n in 0..4 {
         audit.write(&json!(n)).await;
@@ -413,7 +413,7 @@ async fn a_queue_that_nobody_empties_delays_one_request_shortly() {
 }
 
 #[test]
-fn a_file_is_put_aside_when_it_is_full() {
+fn audit_log_rotates_at_its_size_limit() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("audit.log");
     let audit = Audit::open(AuditSettings { file_bytes_max: 64, ..settings(&file) }).unwrap();
@@ -439,7 +439,7 @@ fn a_file_is_put_aside_when_it_is_full() {
 
 /// A handler that panics gives an answer and an event.
 #[tokio::test]
-async fn a_panic_is_an_answer_and_an_event() {
+async fn handler_panic_returns_500_and_is_audited() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("audit.log");
     let audit = Audit::open(settings(&file)).unwrap();
@@ -456,7 +456,7 @@ async fn a_panic_is_an_answer_and_an_event() {
 
 /// This event shows who was given the cluster's keys.
 #[test]
-fn what_path_and_body_do_not_say_is_written() {
+fn handler_supplied_action_is_recorded_as_an_annotation() {
     let deed = Some(Deed("a server joined with token abcdef".into()));
     let answer = AnswerFacts { deed, ..answer(200) };
     let event =
@@ -466,7 +466,7 @@ fn what_path_and_body_do_not_say_is_written() {
 
 /// HTTP/1 names a path, HTTP/2 the whole address: the log has one form for both.
 #[test]
-fn what_was_asked_for_is_a_path_with_its_query() {
+fn request_uri_is_path_and_query_for_http1_and_http2() {
     for uri in ["/api/v1/pods?limit=1", "https://10.0.0.1:6443/api/v1/pods?limit=1"] {
         let request = axum::http::Request::get(uri).body(axum::body::Body::empty()).unwrap();
         let event =

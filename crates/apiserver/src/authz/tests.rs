@@ -58,7 +58,7 @@ fn ask(state: &State, user: &User, method: &str, target: &str) -> Result<(), Str
 }
 
 #[test]
-fn a_rule_grants_what_it_names_and_nothing_beside() {
+fn rbac_rule_grants_only_the_listed_verbs_and_resources() {
     let reads = json!([
         {"apiGroups": [""], "resources": ["pods", "pods/log"], "verbs": ["get", "list"]},
         {"apiGroups": ["apps"], "resources": ["*/scale"], "verbs": ["update"]},
@@ -120,7 +120,7 @@ fn a_rule_grants_what_it_names_and_nothing_beside() {
 
 /// The errors equal the answers of Kubernetes 1.37.1 to the same requests.
 #[test]
-fn a_refusal_is_worded_as_kubernetes_words_it() {
+fn forbidden_errors_match_kubernetes() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/oracle/access");
     let (mut seen, state) = (0, with(&[]));
     for name in [
@@ -148,7 +148,7 @@ fn a_refusal_is_worded_as_kubernetes_words_it() {
 }
 
 #[test]
-fn a_node_reads_what_its_own_pods_need_and_writes_itself() {
+fn node_authorizer_limits_a_node_to_itself_and_its_pods_objects() {
     let pod = |name: &str, node: &str, secret: &str| {
         json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "demo"},
@@ -203,7 +203,7 @@ fn a_node_reads_what_its_own_pods_need_and_writes_itself() {
 }
 
 #[test]
-fn nobody_gives_what_they_do_not_have() {
+fn rbac_prevents_privilege_escalation() {
     let state = with(&[
         role(
             "pods",
@@ -245,7 +245,7 @@ fn nobody_gives_what_they_do_not_have() {
 }
 
 #[test]
-fn who_is_seen_as_another_must_be_allowed_to() {
+fn impersonation_requires_the_impersonate_verb() {
     let rules = json!([{"apiGroups": [""], "resources": ["users"], "resourceNames": ["jane"],
         "verbs": ["impersonate"]}]);
     let state = with(&[role("seen", rules), binding("", "ada", "seen", user("ada"))]);
@@ -259,7 +259,7 @@ fn who_is_seen_as_another_must_be_allowed_to() {
 }
 
 #[test]
-fn what_is_allowed_says_by_which_binding() {
+fn allow_reason_names_the_binding() {
     let rules = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
     let account = json!({"kind": "ServiceAccount", "namespace": "b", "name": "x"});
     let state = with(&[

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn who_floods_spends_its_own() {
+    fn rate_limit_is_per_client_address() {
         let mut budgets = Budgets::default();
         assert_eq!(flood(&mut budgets, "192.0.2.1", 1000, at(0)), (60, Some(1)));
         assert_eq!(flood(&mut budgets, "::ffff:192.0.2.1", 9, at(0)), (0, Some(1)));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn many_who_flood_cost_no_more_than_a_bound() {
+    fn rate_limit_bounds_total_requests_and_tracked_addresses() {
         let mut budgets = Budgets::default();
         let mut taken = 0;
         for second in 0..100 {

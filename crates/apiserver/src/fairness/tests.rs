@@ -34,7 +34,7 @@ fn check(users: &[User], requests: &[(&str, &str)], expected: Expect) {
 }
 
 #[test]
-fn who_asks_and_what_for_decides_the_lane() {
+fn priority_level_depends_on_user_and_request() {
     let lease = ("PUT", "/apis/coordination.k8s.io/v1/namespaces/a/leases/x");
     let users = [
         known("ada", &["system:masters"]),
@@ -83,7 +83,7 @@ fn who_asks_and_what_for_decides_the_lane() {
 }
 
 #[test]
-fn the_shares_are_all_there_is() {
+fn priority_level_seats_sum_to_the_request_limit() {
     let seats: usize = Lane::ALL.iter().map(|lane| lane.bounds().seats).sum();
     assert_eq!(seats, REQUESTS_MAX);
     let mut names: Vec<_> = Lane::ALL.iter().map(|lane| lane.name()).collect();
@@ -94,7 +94,7 @@ fn the_shares_are_all_there_is() {
 const SMALL: Bounds = Bounds { seats: 4, seats_user: 3, waiting: 4 };
 
 #[test]
-fn users_take_turns_whoever_came_first() {
+fn queued_users_are_served_round_robin() {
     let mut seats = Seats::new(SMALL);
     assert!((0..3).all(|_| seats.sit("flood")) && !seats.sit("flood"), "one user took every seat");
     assert!(seats.sit("late") && !seats.sit("late"), "there are more seats than there are");
@@ -112,7 +112,7 @@ fn users_take_turns_whoever_came_first() {
 
 /// A free seat is not given to a user who has as many as allowed, and is given to that user later.
 #[test]
-fn a_seat_that_nobody_may_take_is_taken_later() {
+fn free_seat_is_withheld_until_the_user_is_below_the_per_user_limit() {
     let mut seats = Seats::new(SMALL);
     assert!((0..3).all(|_| seats.sit("flood")) && seats.sit("jane"));
     assert_eq!(seats.wait("flood", 1), Ok(None));
@@ -122,7 +122,7 @@ fn a_seat_that_nobody_may_take_is_taken_later() {
 }
 
 #[test]
-fn a_full_queue_turns_away_who_fills_it() {
+fn full_queue_rejects_the_user_with_the_most_queued_requests() {
     let mut seats = Seats::new(SMALL);
     assert!((0..3).all(|_| seats.sit("flood")) && seats.sit("jane"));
     for n in 1..=4 {
@@ -140,7 +140,7 @@ fn a_full_queue_turns_away_who_fills_it() {
 /// Random runs: there are never more seats in use than exist, and no seat is free while a waiting
 /// user may have it.
 #[test]
-fn no_seat_is_lost_and_none_is_given_twice() {
+fn seats_are_never_leaked_or_oversubscribed() {
     proptest::proptest!(|(steps in proptest::collection::vec((0..3_u8, 0..4_u8), 0..200))| {
         let mut seats = Seats::new(SMALL);
         let mut seated: BTreeMap<String, usize> = BTreeMap::new();
@@ -175,7 +175,7 @@ fn small(wait_ms: u64) -> Shares {
 const SOON: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn a_seat_is_passed_on_and_survives_those_who_do_not_wait() {
+async fn released_seat_goes_to_a_waiter_and_cancelled_waiters_leak_none() {
     let shares = Arc::new(small(60_000));
     let lane = Lane::GlobalDefault;
     let mut taken = Vec::new();
@@ -199,7 +199,7 @@ async fn a_seat_is_passed_on_and_survives_those_who_do_not_wait() {
 }
 
 #[tokio::test]
-async fn who_waited_too_long_hears_when_to_come_back() {
+async fn queue_timeout_returns_429_with_retry_after() {
     let shares = small(1);
     let mut taken = Vec::new();
     for _ in 0..3 {
@@ -225,7 +225,7 @@ fn ask(path: &str, user: &str) -> Request<Body> {
 /// A flood of requests that never end leaves room for another user of the same lane, for other
 /// lanes, and for health, and is refused itself.
 #[tokio::test]
-async fn a_flood_delays_nobody_else() {
+async fn request_flood_does_not_delay_other_users() {
     let backend = Fake::new(&Cluster::web());
     let app = routers(backend.clone()).tls;
     let bounds = Lane::System.bounds();

@@ -37,7 +37,7 @@ fn operations(document: &Value) -> impl Iterator<Item = (&String, &String, &Valu
 }
 
 #[test]
-fn no_reference_leads_nowhere() {
+fn every_schema_reference_resolves() {
     let documents = &*BUILT;
     for document in documents.v3.values().chain([&documents.v2]) {
         let document = json_of(document);
@@ -52,7 +52,7 @@ fn no_reference_leads_nowhere() {
 }
 
 #[test]
-fn every_operation_has_a_name_of_its_own_and_what_it_speaks_of() {
+fn operations_have_unique_ids_and_response_descriptions() {
     let document = &*OLDER;
     let mut ids = BTreeSet::new();
     for (path, method, operation) in operations(document) {
@@ -81,7 +81,7 @@ fn every_operation_has_a_name_of_its_own_and_what_it_speaks_of() {
 
 /// kubectl finds a kind's definition, and whether a write may be tried, by the kind's name.
 #[test]
-fn every_kind_is_found_by_its_name_with_what_kubectl_looks_for() {
+fn every_kind_has_the_schema_and_patch_parameters_kubectl_needs() {
     let documents = &*BUILT;
     let old = &*OLDER;
     for info in kinds::registry() {
@@ -112,7 +112,7 @@ fn every_kind_is_found_by_its_name_with_what_kubectl_looks_for() {
 }
 
 #[test]
-fn a_definition_says_how_lists_merge() {
+fn schemas_declare_list_merge_strategies() {
     let document = &*OLDER;
     let spec = &document["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"];
     assert_eq!(spec["containers"]["x-kubernetes-patch-strategy"], "merge");
@@ -126,7 +126,7 @@ fn a_definition_says_how_lists_merge() {
 /// OpenAPI 2 allows one type for each value and no alternatives; a value with several types is a
 /// string.
 #[test]
-fn the_older_document_is_no_richer_than_its_version() {
+fn v2_document_uses_only_openapi_v2_features() {
     fn look(schema: &Value) {
         for word in ["oneOf", "anyOf", "not", "const"] {
             assert!(schema.get(word).is_none(), "{schema}");
@@ -184,7 +184,7 @@ fn only<'a>(fields: &[(u64, &'a [u8])], number: u64) -> &'a [u8] {
 }
 
 #[test]
-fn the_protobuf_form_says_the_same() {
+fn v2_protobuf_document_matches_the_json_one() {
     let documents = &*BUILT;
     let json = &*OLDER;
     let bytes = documents.v2_protobuf.unpack().unwrap();
@@ -212,7 +212,7 @@ fn the_protobuf_form_says_the_same() {
 
 /// The memory that all documents use while the server runs.
 #[test]
-fn the_documents_are_small_when_packed() {
+fn gzipped_documents_stay_under_2_mib() {
     let documents = &*BUILT;
     let v3: usize = documents.v3.values().map(|document| document.gzip.len()).sum();
     let kept = documents.v2.gzip.len() + documents.v2_protobuf.gzip.len() + v3;
@@ -221,7 +221,7 @@ fn the_documents_are_small_when_packed() {
 }
 
 #[test]
-fn a_group_is_found_in_the_index_by_its_hash() {
+fn v3_index_links_each_group_with_a_stable_hash() {
     let documents = &*BUILT;
     let index = documents.index();
     let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().unwrap();
@@ -236,7 +236,7 @@ fn a_group_is_found_in_the_index_by_its_hash() {
 }
 
 #[test]
-fn a_document_is_answered_packed_or_not_and_once() {
+fn documents_support_gzip_and_etags() {
     let document = Document::pack(b"{}");
     let answer = |headers: &[(header::HeaderName, &str)]| {
         let headers = headers.iter().map(|(n, v)| (n.clone(), v.parse().unwrap())).collect();
@@ -252,7 +252,7 @@ fn a_document_is_answered_packed_or_not_and_once() {
 }
 
 #[test]
-fn a_date_is_written_as_http_wants_it() {
+fn dates_use_the_http_date_format() {
     let time = jiff::Timestamp::from_second(784_111_777).unwrap();
     assert_eq!(http_date(time), "Sun, 06 Nov 1994 08:49:37 GMT");
 }
@@ -283,7 +283,7 @@ async fn body(response: Response) -> Value {
 }
 
 #[tokio::test]
-async fn a_document_is_kept_under_its_hash_and_found_under_another() {
+async fn current_hash_is_cached_as_immutable_and_a_stale_hash_redirects() {
     let server = server();
     let index = body(ask(&server, "/openapi/v3", &[]).await).await;
     let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().unwrap();
@@ -302,7 +302,7 @@ async fn a_document_is_kept_under_its_hash_and_found_under_another() {
 }
 
 #[tokio::test]
-async fn the_older_document_is_json_unless_the_other_form_is_asked_for() {
+async fn v2_document_is_json_unless_protobuf_is_requested() {
     let server = server();
     let plain = ask(&server, "/openapi/v2", &[]).await;
     assert_eq!(plain.headers()[header::CONTENT_TYPE], "application/json");
@@ -314,7 +314,7 @@ async fn the_older_document_is_json_unless_the_other_form_is_asked_for() {
 /// Clients compare the descriptions of the fields that every object has, and the schema of a kind
 /// without one.
 #[test]
-fn custom_kinds_have_the_fields_of_every_object_in_kubernetes_words() {
+fn crd_schemas_describe_standard_object_fields_as_kubernetes_does() {
     let definition = |plural: &str, kind: &str, schema: Value| {
         let definition = json!({
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -28,7 +28,7 @@ fn code(error: &PatchError) -> u64 {
 
 /// A custom kind is applied by its structural schema.
 #[test]
-fn sets_and_maps_of_custom_kinds_are_owned_item_by_item() {
+fn apply_tracks_ownership_per_item_in_crd_sets_and_maps() {
     let case = read(&Path::new(ORACLE).join("patch/apply-custom-sets-and-maps.json"));
     let schema = &case["crd"]["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let mut live: Option<Value> = None;
@@ -64,7 +64,7 @@ fn sets_and_maps_of_custom_kinds_are_owned_item_by_item() {
 
 /// A small patch must not produce a huge object.
 #[test]
-fn copies_and_operations_are_bounded() {
+fn json_patch_copy_size_and_operation_count_are_limited() {
     let live = json!({ "a": "x".repeat(1 << 20), "b": {} });
     let copy = |n: usize| json!({ "op": "copy", "from": "/a", "path": format!("/b/{n}") });
     let some: Vec<Value> = (0..2).map(copy).collect();
@@ -78,7 +78,7 @@ fn copies_and_operations_are_bounded() {
 
 /// Updates of old managers share one entry, so that there are never more than ten entries.
 #[test]
-fn old_updates_are_put_together() {
+fn old_managed_fields_entries_merge_into_ancient_changes() {
     let schema = Schema::named("v1", "ConfigMap");
     let mut live: Option<Value> = None;
     for n in 10..30 {
@@ -155,7 +155,7 @@ proptest! {
 
 /// Must not happen: a patch of shallow operations builds a value that overflows the stack.
 #[test]
-fn no_kind_of_patch_nests_an_object_too_deep() {
+fn every_patch_type_enforces_the_nesting_limit() {
     let nested = |levels: usize| (0..levels).fold(json!({}), |inner, _| json!({ "a": inner }));
     let round = [
         json!({ "op": "add", "path": "/y", "value": nested(20) }),

@@ -24,7 +24,7 @@ fn without_nulls(value: Value) -> Value {
 }
 
 #[test]
-fn bodies_read_as_their_json() {
+fn protobuf_bodies_decode_to_their_json_equivalent() {
     let mut wrong = Vec::new();
     for line in GOLDEN.lines() {
         let (hex, json) = line.split_once('\t').unwrap();
@@ -39,7 +39,7 @@ fn bodies_read_as_their_json() {
 }
 
 #[test]
-fn what_is_no_body_is_refused_in_words() {
+fn malformed_protobuf_is_rejected_with_a_message() {
     let refused = |bytes: &[u8]| decode(bytes).unwrap_err().to_string();
     expect_test::expect![[r#"
         provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]
@@ -71,7 +71,7 @@ fn the_options_of_a_deletion_are_those_of_every_group() {
 
 proptest! {
     #[test]
-    fn no_bytes_panic(bytes: Vec<u8>) {
+    fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
         let mut body = MAGIC.to_vec();
         body.extend_from_slice(b"\x0a\x09\x0a\x02v1\x12\x03Pod\x12");
         body.push(u8::try_from(bytes.len().min(127)).unwrap());
@@ -81,7 +81,7 @@ proptest! {
 
     /// A recorded body with one byte changed or its end missing.
     #[test]
-    fn no_damaged_body_panics(line in 0_usize..50, at: prop::sample::Index, byte: u8, cut: bool) {
+    fn corrupted_bodies_do_not_panic(line in 0_usize..50, at: prop::sample::Index, byte: u8, cut: bool) {
         let hex = GOLDEN.lines().nth(line).unwrap().split('\t').next().unwrap();
         let mut body = bytes(hex);
         let at = at.index(body.len());

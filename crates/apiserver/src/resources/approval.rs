@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_is_dated_and_stays() {
+    fn csr_approval_is_timestamped_and_irreversible() {
         let mut sent = request(&[]);
         sent["status"]["conditions"] = json!([{ "type": "Approved", "status": "True" }]);
         let approved = outcome(&request(&[]), &sent);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_the_conditions_and_what_is_noted_is_taken() {
+    fn approval_updates_only_conditions_and_annotations() {
         let mut sent = request(&[("Denied", "x")]);
         sent["metadata"]["annotations"] = json!({ "by": "me" });
         sent["metadata"]["uid"] = "another".into();

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_without_a_leader_says_so_where_clients_look() {
+    fn component_status_is_unhealthy_without_a_leader() {
         let check = |name, failed: Option<&str>| Check { name, failed: failed.map(str::to_owned) };
         let texts = |checks: &[Check]| -> Vec<String> {
             let line = |o: &Object| {

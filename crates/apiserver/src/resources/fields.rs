@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selector_names_fields_and_their_values() {
+    fn field_selectors_match_by_equality_and_inequality() {
         check("metadata.name=a", true);
         check("metadata.name==b", false);
         check("metadata.namespace!=n", false);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_of_who_tells_it_wherever_that_stands() {
+    fn event_source_selector_falls_back_to_reporting_component() {
         let info = lookup(&GroupKind::new("", "Event")).unwrap();
         let fields = Fields::parse(info, &info.api_version, "source=kubelet").unwrap();
         let event = |extra: Value| {
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_not_be_asked_is_refused_by_name() {
+    fn unsupported_field_selector_error_names_the_field() {
         let outcome = |kind: &str, selector: &str| {
             let info = lookup(&GroupKind::new("", kind)).unwrap();
             Fields::parse(info, &info.api_version, selector).unwrap_err().message

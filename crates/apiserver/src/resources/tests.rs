@@ -282,7 +282,7 @@ async fn an_object_is_created_read_replaced_and_deleted() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_said_in_kubernetes_words() {
+async fn invalid_request_errors_match_kubernetes() {
     let backend = demo();
     let with = |field: &str, value: Value| {
         let mut map = map("a", "1");
@@ -367,7 +367,7 @@ async fn unknown_fields_warn_and_are_dropped() {
 }
 
 #[tokio::test]
-async fn a_prefix_becomes_a_name() {
+async fn generate_name_appends_a_random_suffix() {
     let backend = demo();
     let mut sent = map("", "1");
     sent["metadata"] = json!({ "generateName": "a-" });
@@ -381,7 +381,7 @@ async fn a_prefix_becomes_a_name() {
 }
 
 #[tokio::test]
-async fn a_dry_run_answers_as_if_and_changes_nothing() {
+async fn dry_run_returns_the_result_without_persisting() {
     let backend = demo();
     let revision = backend.views.borrow().revision();
     let dry = format!("{MAPS}?dryRun=All");
@@ -402,7 +402,7 @@ async fn a_dry_run_answers_as_if_and_changes_nothing() {
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
 #[tokio::test]
-async fn tables_and_metadata_come_in_the_same_envelope() {
+async fn table_and_partial_metadata_formats_work_for_lists_and_watches() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let get = |target: String, accept: &'static str| {
@@ -436,7 +436,7 @@ async fn tables_and_metadata_come_in_the_same_envelope() {
 }
 
 #[tokio::test]
-async fn answers_come_as_yaml_and_indented() {
+async fn yaml_and_pretty_printed_json_are_supported() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let yaml = ask(&backend, "GET", MAPS, "", "application/yaml", String::new()).await;
@@ -451,7 +451,7 @@ async fn answers_come_as_yaml_and_indented() {
 }
 
 #[tokio::test]
-async fn large_lists_are_sent_in_pieces_and_compressed_for_those_who_take_it() {
+async fn large_lists_are_streamed_and_gzipped_on_request() {
     let backend = demo();
     let data = "x".repeat(20_000);
     for n in 0..20 {
@@ -474,7 +474,7 @@ async fn large_lists_are_sent_in_pieces_and_compressed_for_those_who_take_it() {
 }
 
 #[tokio::test]
-async fn every_answer_carries_its_id_and_is_not_kept() {
+async fn responses_have_audit_id_and_no_cache_headers() {
     let backend = demo();
     let response = answer(&backend, "GET", MAPS, &Value::Null).await;
     assert_eq!(response.headers()["audit-id"].len(), 36);
@@ -485,7 +485,7 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/demo/deployments";
 
 /// What must not happen: an answer without a length, or a body where only the head was requested.
 #[tokio::test]
-async fn an_answer_says_how_long_it_is() {
+async fn get_and_head_responses_have_content_length() {
     let backend = Fake::direct(&Cluster::web());
     for target in ["/api/v1/namespaces/default", "/api/v1/namespaces/none", "/api/v1", "/nothing"] {
         let length = |response: &Response| response.headers().get(header::CONTENT_LENGTH).cloned();
@@ -499,7 +499,7 @@ async fn an_answer_says_how_long_it_is() {
 }
 
 #[tokio::test]
-async fn status_and_spec_have_paths_of_their_own() {
+async fn spec_and_status_are_updated_only_through_their_own_endpoints() {
     let backend = demo();
     let (_, made) = reply(&backend, "POST", DEPLOYMENTS, deployment("web")).await;
     assert_eq!(made["metadata"]["generation"], 1);
@@ -521,7 +521,7 @@ async fn status_and_spec_have_paths_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_scale_changes_replicas_alone() {
+async fn scale_subresource_changes_only_replicas() {
     let backend = demo();
     reply(&backend, "POST", DEPLOYMENTS, deployment("web")).await;
     let path = format!("{DEPLOYMENTS}/web/scale");
@@ -557,7 +557,7 @@ async fn a_scale_changes_replicas_alone() {
 }
 
 #[tokio::test]
-async fn what_git_owns_names_its_line_and_what_nobody_marked_is_refused() {
+async fn writes_to_git_managed_objects_or_unannotated_namespaces_are_rejected() {
     let mut cluster = Cluster::web();
     for (name, mark) in [("free", Some("direct")), ("closed", Some("refuse")), ("plain", None)] {
         let annotations = mark.map(|mark| json!({ "mainstay.io/writes": mark }));
@@ -641,7 +641,7 @@ async fn discovery_lists_everything_that_is_served() {
 /// object's content (`tests/oracle/requests`): the answers have the same code, reason, details and
 /// causes.
 #[tokio::test]
-async fn requests_are_answered_as_kubernetes_answered_them() {
+async fn responses_match_those_recorded_from_kubernetes() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/oracle/requests");
     let mut cases: Vec<_> =
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();

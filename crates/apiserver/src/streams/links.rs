@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn links_of_a_page_lead_through_the_proxy() {
+    fn html_links_are_rewritten_to_the_proxy_path() {
         check(r#"<a href="/rewriteme">test</a>"#, r#"<a href="/p/proxy/rewriteme">test</a>"#);
         check("<IMG alt='a>b' SRC = '/i.png' >", "<IMG alt='a>b' SRC = '/p/proxy/i.png' >");
         check("<form action=/go><br/>", "<form action=/p/proxy/go><br/>");
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_elsewhere_or_is_no_link_stays() {
+    fn relative_and_external_links_and_non_links_are_unchanged() {
         for text in [
             r#"<a href="x/y"><a href="?z"><a href="//cdn.example/x"><a href="https://web:8080/">"#,
             r#"<a href="/p/proxy/x"><a title="/x">"#,
@@ -256,7 +256,7 @@ mod tests {
     proptest! {
         /// Invalid markup, split at any byte, passes through unchanged.
         #[test]
-        fn pieces_make_no_difference(text in "[<>!=/'\" a-]{0,40}(href=\"/x\")?", cut: prop::sample::Index) {
+        fn rewriting_is_independent_of_chunk_boundaries(text in "[<>!=/'\" a-]{0,40}(href=\"/x\")?", cut: prop::sample::Index) {
             let cut = cut.index(text.len() + 1);
             let (first, second) = text.as_bytes().split_at(cut);
             prop_assert_eq!(page(&[first, second]), page(&[text.as_bytes()]));

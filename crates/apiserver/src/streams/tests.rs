@@ -22,7 +22,7 @@ fn pod(spec: Value) -> Pod {
 }
 
 #[test]
-fn a_container_is_chosen_as_kubernetes_chooses() {
+fn container_selection_matches_kubernetes() {
     let one =
         pod(json!({ "containers": [{ "name": "web" }], "initContainers": [{ "name": "first" }] }));
     let two = pod(json!({
@@ -48,7 +48,7 @@ fn a_container_is_chosen_as_kubernetes_chooses() {
 }
 
 #[test]
-fn proxies_find_a_port() {
+fn proxy_resolves_pod_and_service_ports() {
     let cluster = Cluster::web();
     let view = cluster.state.view();
     let to = |found: Result<Destination, Failure>| match found {
@@ -72,7 +72,7 @@ fn proxies_find_a_port() {
 }
 
 #[test]
-fn what_streams_is_known() {
+fn log_exec_and_proxy_paths_are_classified_as_streams() {
     let stream =
         |path: &str| RequestInfo::of("GET", path, "").resource.is_some_and(|r| is_stream(&r));
     for path in ["pods/web/log", "pods/web/exec", "services/web/proxy", "pods/web/proxy/a/b"] {

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_has_the_rows_that_changed() {
+    fn frame_contains_only_changed_rows() {
         let mut screen = screen("$ ls\r\n\x1b[1;34mbin\x1b[0m  a b");
         let first = frame(&mut screen);
         let colours = json!({ "fg": 4, "bold": true });
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_leave_the_top_come_once_and_in_order() {
+    fn scrollback_lines_are_sent_once_and_in_order() {
         let lines = |range: std::ops::Range<usize>| -> String {
             range.map(|n| format!("{n}\r\n")).collect()
         };
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_size_shows_everything_again() {
+    fn resize_redraws_all_rows() {
         let mut screen = screen("one\r\ntwo");
         screen.frame();
         screen.resize(Size::new(0, 9000));
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_answers_and_the_keys_that_they_want() {
+    fn terminal_answers_queries_and_honors_cursor_key_and_paste_modes() {
         let mut screen = screen("ab");
         assert_eq!(screen.write(b"\x1b[6n\x1b[c"), b"\x1b[1;3R\x1b[?1;2c");
         assert_eq!((screen.key("\x1b[A"), screen.paste("x")), ("\x1b[A".into(), "x".into()));

@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_program_has_its_code_or_its_reason() {
+    fn exec_status_becomes_an_exit_code_or_error_message() {
         let of = |status: Value| ending(status.to_string().as_bytes());
         assert_eq!(of(json!({ "status": "Success" })), "exit code 0");
         let causes = json!([{ "reason": "ExitCode", "message": "7" }]);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_a_page_are_read() {
+    fn browser_input_and_resize_messages_are_parsed() {
         let read = |text: &str| serde_json::from_str::<PageMessage>(text).map(|m| format!("{m:?}"));
         assert_eq!(read(r#"{"input":"ls\r"}"#).unwrap(), r#"Input("ls\r")"#);
         assert_eq!(read(r#"{"size":[80,24]}"#).unwrap(), "Size(80, 24)");

@@ -77,7 +77,7 @@ async fn next(page: &mut WebSocketStream<TokioIo<Upgraded>>) -> Value {
 }
 
 #[tokio::test]
-async fn a_page_sees_the_screen_of_a_program() {
+async fn web_terminal_streams_the_screen_of_an_exec_session() {
     let backend = Fake::with_agent(&Cluster::web(), agent());
     let path = "/mainstay/v1/terminal?namespace=shop&pod=web-1-0&columns=40&rows=3";
     let mut page = open(&backend, path).await;
@@ -95,7 +95,7 @@ async fn a_page_sees_the_screen_of_a_program() {
 }
 
 #[tokio::test]
-async fn a_page_reads_why_there_is_no_terminal() {
+async fn web_terminal_reports_a_missing_pod_and_requires_authorization() {
     let backend = Fake::with_agent(&Cluster::web(), agent());
     let mut page = open(&backend, "/mainstay/v1/terminal?namespace=shop&pod=none").await;
     assert_eq!(next(&mut page).await, json!({ "end": "pods \"none\" not found" }));
@@ -111,7 +111,7 @@ async fn a_page_reads_why_there_is_no_terminal() {
 }
 
 #[test]
-fn a_page_chooses_the_program_or_gets_a_shell() {
+fn web_terminal_runs_the_given_command_or_defaults_to_a_shell() {
     let chosen = options("pod=a&command=ls&command=-l%20x&container=web&rows=3");
     assert_eq!(chosen, "container=web&command=ls&command=-l%20x&stdin=true&stdout=true&tty=true");
     for query in ["", "command=", "command=&container="] {

@@ -99,7 +99,7 @@ fn claims(view: &View, spec: &Value) -> Value {
 }
 
 #[test]
-fn a_token_says_what_kubernetes_tokens_say() {
+fn token_claims_match_kubernetes() {
     let cluster = demo();
     let view = cluster.state.view();
     let begins = NOW.0 / 1000;
@@ -125,7 +125,7 @@ fn a_token_says_what_kubernetes_tokens_say() {
 /// A pod's default token lives for a year, as on Kubernetes, because some programs read it only
 /// once; other tokens live as long as requested.
 #[test]
-fn only_a_pod_that_did_not_choose_has_a_token_for_a_year() {
+fn only_default_pod_tokens_are_extended_to_a_year() {
     let cluster = demo();
     let view = cluster.state.view();
     let year = |spec: Value| {
@@ -153,7 +153,7 @@ fn only_a_pod_that_did_not_choose_has_a_token_for_a_year() {
 }
 
 #[test]
-fn what_no_token_can_say_is_refused() {
+fn invalid_token_requests_are_rejected() {
     let cluster = demo();
     let view = cluster.state.view();
     let other = |kind: &str, name: &str| json!({ "apiVersion": "v1", "kind": kind, "name": name, "uid": "x" });
@@ -199,7 +199,7 @@ fn what_no_token_can_say_is_refused() {
 
 /// A node gets tokens for its own pods only, so that a broken node cannot misuse others.
 #[test]
-fn a_node_gets_tokens_of_its_own_pods_alone() {
+fn node_gets_tokens_only_for_its_own_pods() {
     let cluster = demo();
     let view = cluster.state.view();
     let node =
@@ -250,7 +250,7 @@ fn is_good(view: &View, claims: &Value, now: Timestamp) -> bool {
 }
 
 #[test]
-fn a_token_is_good_for_its_time_its_audience_and_its_account() {
+fn token_is_validated_for_time_audience_and_service_account() {
     let cluster = demo();
     let view = cluster.state.view();
     let good = claims(view, &json!({}));
@@ -282,7 +282,7 @@ fn a_token_is_good_for_its_time_its_audience_and_its_account() {
 }
 
 #[test]
-fn a_token_ends_with_what_it_is_bound_to() {
+fn token_is_invalid_once_its_bound_object_is_deleted() {
     for (kind, name) in
         [("Pod", "here"), ("Secret", "s"), ("Node", "n2"), ("ServiceAccount", "bot")]
     {
@@ -377,7 +377,7 @@ fn reads_pods(cluster: &mut Cluster) {
 }
 
 #[tokio::test]
-async fn an_account_asks_with_the_token_it_was_given() {
+async fn service_account_authenticates_with_a_requested_token() {
     let mut cluster = demo();
     reads_pods(&mut cluster);
     let backend = Fake::direct(&cluster);
@@ -427,7 +427,7 @@ async fn an_account_asks_with_the_token_it_was_given() {
 }
 
 #[tokio::test]
-async fn a_token_of_another_cluster_or_for_another_audience_is_nobody() {
+async fn token_for_another_cluster_or_audience_is_unauthorized() {
     let mut cluster = demo();
     reads_pods(&mut cluster);
     let (backend, other) = (Fake::direct(&cluster), Fake::direct(&cluster));
@@ -444,7 +444,7 @@ async fn a_token_of_another_cluster_or_for_another_audience_is_nobody() {
 }
 
 #[tokio::test]
-async fn a_review_says_whose_a_token_is_and_for_whom() {
+async fn token_review_returns_user_and_audiences() {
     let cluster = demo();
     let backend = Fake::direct(&cluster);
     let pod = bound_to(cluster.state.view(), "Pod", "here");
@@ -469,7 +469,7 @@ async fn a_review_says_whose_a_token_is_and_for_whom() {
 }
 
 #[tokio::test]
-async fn others_find_the_keys_that_verify() {
+async fn oidc_discovery_serves_the_jwks() {
     let backend = Fake::direct(&demo());
     let path = "/.well-known/openid-configuration";
     let (code, document) = send(&backend, "GET", path, Who::Admin, Value::Null).await;

@@ -29,7 +29,7 @@ fn user(config_more: Json, claims_more: Json) -> Result<JwtUser, String> {
 }
 
 #[test]
-fn a_token_names_its_user_and_groups() {
+fn jwt_claims_map_to_username_and_groups() {
     let ann = user(json!({}), json!({})).unwrap();
     assert_eq!(
         (ann.name.as_str(), &ann.groups[..]),
@@ -41,7 +41,7 @@ fn a_token_names_its_user_and_groups() {
 }
 
 #[test]
-fn expressions_make_names_groups_and_attributes() {
+fn cel_expressions_map_claims_to_username_groups_and_extra() {
     let mappings = json!({ "claimMappings": {
         "username": { "claim": null, "prefix": null, "expression": "claims.email.split('@')[0]" },
         "groups": { "claim": null, "prefix": null,
@@ -59,7 +59,7 @@ fn expressions_make_names_groups_and_attributes() {
 
 /// What must not happen: somebody logs in with a token for another program, or an old one.
 #[test]
-fn a_token_that_is_not_for_this_cluster_now_is_refused() {
+fn jwt_with_invalid_issuer_audience_lifetime_or_claims_is_rejected() {
     let now = NOW.0 / 1000;
     for (change, expected) in [
         (json!({ "iss": "https://evil.test" }), "not made by"),
@@ -84,7 +84,7 @@ fn a_token_that_is_not_for_this_cluster_now_is_refused() {
 
 /// What must not happen: an identity provider makes somebody an administrator or a node.
 #[test]
-fn names_of_the_cluster_come_from_the_cluster_alone() {
+fn jwt_cannot_claim_system_usernames_or_groups() {
     let bare = json!({ "claimMappings": {
         "username": { "prefix": "" }, "groups": { "prefix": "" }
     }});
@@ -95,7 +95,7 @@ fn names_of_the_cluster_come_from_the_cluster_alone() {
 }
 
 #[test]
-fn rules_are_asked_of_claims_and_users() {
+fn claim_and_user_validation_rules_are_enforced() {
     let rules = json!({
         "claimValidationRules": [{ "claim": "tenant", "requiredValue": "blue" }],
         "userValidationRules": [{ "expression": "!user.username.endsWith('bob')", "message": "not Bob" }],
@@ -114,7 +114,7 @@ fn rules_are_asked_of_claims_and_users() {
 }
 
 #[test]
-fn mistakes_name_the_field_and_what_to_write() {
+fn config_errors_name_the_field_and_suggest_a_fix() {
     for (change, expected) in [
         (
             json!({ "issuer": { "url": "http://login.test" } }),

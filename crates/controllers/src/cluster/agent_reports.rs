@@ -142,7 +142,7 @@ mod tests {
     /// Pods must not be sent to a server that is gone. A server must not be left out because the
     /// leader has not called it yet.
     #[test]
-    fn pods_are_told_of_servers_that_answer() {
+    fn advertised_api_servers_exclude_unreachable_ones() {
         let address = |id: u64| -> SocketAddr { format!("10.0.0.{id}:6443").parse().unwrap() };
         let check = |answered: &[(u64, u64)], leading: u64, expect: &[u64]| {
             let answered = answered.iter().map(|(id, s)| (*id, Duration::from_secs(*s))).collect();

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_living_nodes_name_is_refused_to_another_machine() {
+    fn name_of_a_live_node_is_refused_to_another_machine() {
         let is_taken = |ready, name, machine, has_session| {
             taken(&view(ready), &NodeName::new(name), machine, has_session).is_some()
         };
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_of_one_address_are_named() {
+    fn two_nodes_with_the_same_address_cause_a_warning() {
         let warning = |ready, name, address| {
             let hello = Hello { node: NodeName::new(name), ..hello("b", address) };
             same_address(&view(ready), &hello)
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn two_machines_of_one_name_are_told_now_and_then() {
+    fn duplicate_node_name_warning_is_rate_limited() {
         let mut all = Namesakes::default();
         let mut hear = |machine: &str, seconds| {
             let address = format!("10.0.0.{}", machine.len());

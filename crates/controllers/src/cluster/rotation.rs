@@ -189,7 +189,7 @@ mod tests {
 
     /// What must not happen: a step begins while one machine would refuse another.
     #[test]
-    fn each_step_waits_for_those_who_must_have_done_the_last() {
+    fn rotation_step_waits_until_servers_and_nodes_finish_the_previous_one() {
         use ServerProgress::{Did, Older, Silent};
         let both = Some((true, true));
         let table = [
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_ca_stays_for_people_and_until_pods_have_the_new_one() {
+    fn old_ca_is_kept_for_the_grace_period_and_until_pods_have_the_new_one() {
         let all = machines(ServerProgress::Did(9), Some((true, true)));
         let begun = Rotation::begin(0, 30 * DAY, NOW);
         let renew = begun.next(&all, NOW).unwrap();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_begins_when_every_server_can_take_part() {
+    fn rotation_requires_all_servers_to_be_reachable_and_up_to_date() {
         let all = |found| vec![("a".to_owned(), ServerProgress::Did(0)), ("b".to_owned(), found)];
         assert_eq!(hindrances(&all(ServerProgress::Did(0))), [""; 0]);
         assert!(hindrances(&all(ServerProgress::Older))[0].contains("b has a release that cannot"));

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_lets_in_as_often_and_as_long_as_it_says() {
+    fn join_token_enforces_its_use_count_and_expiry() {
         let mut state = State::default();
         let token = Token::from_random([7; 22]);
         assert!(apply(&mut state, 1, create(&token, 1, NOW.plus_seconds(60)).unwrap()));
@@ -226,7 +226,7 @@ mod tests {
     /// Must not happen: who reads the Secrets of `kube-system` can join, or an update of the
     /// servers ends the tokens that people have.
     #[test]
-    fn a_token_is_stored_as_its_hash_and_one_in_plain_still_counts() {
+    fn join_token_is_stored_hashed_and_plaintext_tokens_still_work() {
         let mut state = State::default();
         let (new, old) = (Token::from_random([7; 22]), Token::from_random([8; 22]));
         let until = NOW.plus_seconds(60);
@@ -244,7 +244,7 @@ mod tests {
     /// Must not happen: a machine becomes a server, and so gets the keys of the cluster, with a
     /// node's token (which may be in images and scripts), or by reading or writing Secrets.
     #[test]
-    fn only_a_servers_token_lets_a_server_in() {
+    fn joining_as_a_server_requires_a_server_token() {
         let mut state = State::default();
         let (node, server) = (Token::from_random([7; 22]), Token::from_random([9; 22]));
         let until = NOW.plus_seconds(60);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_secret_is_as_unknown_as_a_wrong_id() {
+    fn wrong_token_secret_and_wrong_token_id_give_the_same_error() {
         let mut state = State::default();
         let token = Token::parse("abcdef.0123456789abcdef").unwrap();
         assert!(apply(&mut state, 1, create(&token, 1, NOW.plus_seconds(60)).unwrap()));
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_revealed_is_read_again() {
+    fn token_round_trips_through_its_text_form() {
         let token = Token::from_random(std::array::from_fn(|i| i as u8 * 11));
         assert!(Token::parse(&token.reveal()).unwrap() == token);
     }

@@ -36,7 +36,7 @@ fn hosts(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn only_who_asks_gets_a_certificate() {
+fn certificate_is_ordered_only_for_annotated_ingresses() {
     for (annotations, expected) in [
         (json!({ "cert-manager.io/cluster-issuer": "letsencrypt" }), 1),
         (json!({ "cert-manager.io/issuer": "own" }), 1),
@@ -52,7 +52,7 @@ fn only_who_asks_gets_a_certificate() {
 
 /// Must not happen: the Secret of a user is overwritten.
 #[test]
-fn the_secrets_of_others_are_left_alone() {
+fn user_managed_tls_secret_is_not_overwritten() {
     let mut world = World::new();
     world.put(by_issuer());
     assert_eq!(hosts(&world), ["a.example b.example"]);
@@ -63,7 +63,7 @@ fn the_secrets_of_others_are_left_alone() {
 
 /// Must not happen: a flood of orders, even if leaders crash between attempts.
 #[test]
-fn a_try_counts_before_it_begins_and_pauses_grow() {
+fn attempt_is_recorded_before_ordering_and_backs_off_exponentially() {
     let mut world = World::new();
     world.put(by_issuer());
     let mut pauses = Vec::new();
@@ -81,7 +81,7 @@ fn a_try_counts_before_it_begins_and_pauses_grow() {
 }
 
 #[test]
-fn a_failure_is_told_and_its_answers_are_taken_back() {
+fn failed_order_emits_an_event_and_removes_challenge_responses() {
     let mut world = World::new();
     world.put(by_issuer());
     let order = due(&world).0.remove(0);
@@ -104,7 +104,7 @@ fn a_failure_is_told_and_its_answers_are_taken_back() {
 const CHAIN: &str = include_str!("certificate.pem");
 
 #[test]
-fn a_certificate_is_renewed_after_two_thirds_of_its_time() {
+fn certificate_is_renewed_after_two_thirds_of_its_lifetime() {
     let mut world = World::new();
     world.put(by_issuer());
     let order = due(&world).0.remove(0);
@@ -137,7 +137,7 @@ fn fail_once(world: &mut World, retry_after: Option<Timestamp>) -> i64 {
 }
 
 #[test]
-fn a_changed_request_is_tried_after_a_minute() {
+fn changed_certificate_request_is_retried_after_a_minute() {
     let mut corrected = by_issuer();
     corrected["spec"]["tls"][0]["hosts"] = json!(["c.example"]);
     for changed in [corrected, ingress(json!({ "cert-manager.io/cluster-issuer": "retry" }))] {

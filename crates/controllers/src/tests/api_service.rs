@@ -39,7 +39,7 @@ fn servers(world: &mut World, addresses: &[&str]) {
 }
 
 #[test]
-fn pods_reach_every_server_under_one_address() {
+fn kubernetes_service_has_the_api_servers_as_endpoints() {
     let mut world = World::new();
     check(&world, expect![""]);
     servers(&mut world, &["192.0.2.1:6443"]);
@@ -68,7 +68,7 @@ fn pods_reach_every_server_under_one_address() {
 
 /// Clients read the address range of Services from the object with this name.
 #[test]
-fn the_range_of_services_is_an_object() {
+fn default_service_cidr_object_exists_and_is_recreated() {
     let mut world = World::new();
     servers(&mut world, &["192.0.2.1:6443"]);
     let range_and_conditions = |world: &World| {

@@ -106,7 +106,7 @@ impl Bench {
 }
 
 #[test]
-fn a_pod_ends_after_every_proxy_has_confirmed() {
+fn pod_termination_waits_until_every_proxy_has_removed_the_endpoint() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.program(&["a", "b"]);
@@ -122,7 +122,7 @@ fn a_pod_ends_after_every_proxy_has_confirmed() {
 }
 
 #[test]
-fn later_changes_do_not_put_the_end_off() {
+fn later_endpoint_slice_changes_do_not_delay_pod_termination() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.world.settle();
@@ -138,7 +138,7 @@ fn later_changes_do_not_put_the_end_off() {
 }
 
 #[test]
-fn other_news_is_told_meanwhile() {
+fn other_updates_are_sent_while_pod_termination_is_delayed() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.world.settle();
@@ -150,7 +150,7 @@ fn other_news_is_told_meanwhile() {
 }
 
 #[test]
-fn a_proxy_that_never_confirms_is_waited_for_so_long() {
+fn wait_for_proxy_confirmation_times_out() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.world.settle();
@@ -164,7 +164,7 @@ fn a_proxy_that_never_confirms_is_waited_for_so_long() {
 }
 
 #[test]
-fn a_node_without_a_session_is_not_waited_for() {
+fn pod_termination_does_not_wait_for_a_disconnected_node() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.world.settle();
@@ -175,14 +175,14 @@ fn a_node_without_a_session_is_not_waited_for() {
 }
 
 #[test]
-fn a_pod_of_no_service_ends_at_once() {
+fn pod_without_a_service_terminates_immediately() {
     let mut bench = Bench::new("other");
     bench.delete();
     assert!(bench.ends());
 }
 
 #[test]
-fn a_new_session_is_told_everything_as_it_is() {
+fn new_agent_session_receives_pod_termination_without_delay() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.world.settle();
@@ -192,7 +192,7 @@ fn a_new_session_is_told_everything_as_it_is() {
 }
 
 #[test]
-fn a_pod_that_is_gone_is_taken_away_though_its_end_was_kept_back() {
+fn removed_pod_is_deleted_on_the_agent_even_if_termination_was_delayed() {
     let mut bench = Bench::new("web");
     bench.delete();
     bench.world.settle();
@@ -205,7 +205,7 @@ fn a_pod_that_is_gone_is_taken_away_though_its_end_was_kept_back() {
 }
 
 #[test]
-fn an_agent_gets_the_class_and_the_bundles_of_its_pods_alone() {
+fn agent_receives_only_the_runtime_classes_and_trust_bundles_of_its_pods() {
     let mut world = World::new();
     world.node("a", "2", "8Gi");
     let class = |name: &str| {
@@ -243,7 +243,7 @@ fn an_agent_gets_the_class_and_the_bundles_of_its_pods_alone() {
 
 /// An agent knows only its own pods, so the leader looks up the pods that a policy names.
 #[test]
-fn an_agent_gets_the_policies_of_its_pods_with_addresses() {
+fn agent_receives_network_policies_of_its_pods_with_resolved_ips() {
     let mut world = World::new();
     world.node("a", "2", "8Gi");
     world.node("b", "2", "8Gi");

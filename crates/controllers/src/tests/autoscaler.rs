@@ -103,7 +103,7 @@ fn check(found: &str, expect: Expect) {
 }
 
 #[test]
-fn pods_follow_the_load() {
+fn hpa_scales_up_and_down_with_cpu_utilization() {
     let mut world = world(2, &json!({ "cpu": "100m" }), json!({}));
     let mut memories = Memories::default();
     let figures = busy(&world, 200);
@@ -163,7 +163,7 @@ fn pods_follow_the_load() {
 }
 
 #[test]
-fn it_says_why_it_cannot_scale() {
+fn hpa_conditions_report_why_it_cannot_scale() {
     let mut memories = Memories::default();
     let mut silent = world(3, &json!({}), json!({}));
     let figures = busy(&silent, 200);
@@ -186,7 +186,7 @@ fn it_says_why_it_cannot_scale() {
 }
 
 #[test]
-fn metrics_of_others_are_asked_for() {
+fn hpa_scales_on_pods_and_external_metrics() {
     let metrics = json!([
         { "type": "Pods", "pods": { "metric": { "name": "requests" },
             "target": { "type": "AverageValue", "averageValue": "10" } } },
@@ -218,7 +218,7 @@ fn metrics_of_others_are_asked_for() {
 }
 
 #[test]
-fn a_registered_adapter_is_asked_in_place_of_prometheus() {
+fn registered_metrics_adapter_is_queried_instead_of_prometheus() {
     let target = json!({ "type": "AverageValue", "averageValue": "30" });
     let object = |api_version: &str, kind: &str| {
         json!({ "type": "Object", "object": { "metric": { "name": "hits" }, "target": target,

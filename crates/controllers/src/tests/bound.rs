@@ -42,7 +42,7 @@ fn quota(pods: &str) -> Value {
 
 /// A quota counts all pods of a commit together, and the existing pods that stay.
 #[test]
-fn a_commit_is_held_by_the_quota_that_it_brings() {
+fn commit_is_checked_against_a_resource_quota_in_the_same_commit() {
     let mut world = World::new();
     world.put(pod("old", "1", json!({})));
     world.settle();
@@ -58,7 +58,7 @@ fn a_commit_is_held_by_the_quota_that_it_brings() {
 /// The Pod Security level of the namespace refuses a pod, and causes a warning for a workload whose
 /// pods it would refuse.
 #[test]
-fn a_commit_meets_the_level_of_its_namespace() {
+fn commit_is_checked_against_the_pod_security_level_of_its_namespace() {
     let mut world = World::new();
     world.settle();
     let labels = json!({
@@ -80,7 +80,7 @@ fn a_commit_meets_the_level_of_its_namespace() {
 
 /// A pod gets the defaults of its namespace, also when the same commit creates them.
 #[test]
-fn a_pod_of_a_commit_is_complete() {
+fn committed_pod_gets_priority_and_limit_range_defaults() {
     let mut world = World::new();
     world.settle();
     let class = json!({

@@ -28,7 +28,7 @@ fn lease(world: &World, node: &str) -> Option<(Timestamp, i32, bool)> {
 
 /// A Lease is valid exactly while its node is heard, with hardly any entries in the log.
 #[test]
-fn a_nodes_lease_is_good_while_it_is_heard_and_ends_with_its_silence() {
+fn node_lease_is_renewed_while_the_node_is_reachable_and_then_expires() {
     let mut world = World::new();
     world.node("n1", "1", "1Gi");
     world.settle();
@@ -53,7 +53,7 @@ fn a_nodes_lease_is_good_while_it_is_heard_and_ends_with_its_silence() {
 }
 
 #[test]
-fn a_lease_goes_with_its_node_and_is_put_right() {
+fn node_lease_is_repaired_and_deleted_with_its_node() {
     let mut world = World::new();
     world.node("n1", "1", "1Gi");
     world.settle();
@@ -74,7 +74,7 @@ fn served(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn everything_that_is_served_has_an_api_service() {
+fn every_served_group_version_has_an_api_service() {
     let mut world = World::new();
     let before = served(&world);
     for name in ["v1.", "v1.apps", "v2.autoscaling", "v1.authorization.k8s.io", "v1.mainstay.io"] {
@@ -98,7 +98,7 @@ fn everything_that_is_served_has_an_api_service() {
 }
 
 #[test]
-fn an_established_definition_is_served_too() {
+fn established_crd_gets_an_api_service_for_each_served_version() {
     let mut world = World::new();
     let version = |name: &str, served: bool| {
         json!({
@@ -128,7 +128,7 @@ fn an_established_definition_is_served_too() {
 }
 
 #[test]
-fn the_systems_priority_classes_are_always_there() {
+fn system_priority_classes_are_recreated() {
     let mut world = World::new();
     world.delete::<PriorityClass>("", "system-node-critical");
     world.settle();
@@ -150,7 +150,7 @@ fn resources(world: &World, role: &str) -> Vec<String> {
 /// An aggregated role has the rules of all roles that it selects, also through other aggregated
 /// roles.
 #[test]
-fn roles_that_aggregate_have_the_rules_of_what_they_select() {
+fn aggregated_cluster_roles_include_the_rules_of_selected_roles() {
     let mut world = World::new();
     for role in ["view", "edit", "admin"] {
         assert!(resources(&world, role).iter().any(|name| name == "configmaps"), "{role}");

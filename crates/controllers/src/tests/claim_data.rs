@@ -94,7 +94,7 @@ fn volume_after(more: Vec<(char, &'static str, String)>) -> String {
 }
 
 #[test]
-fn only_a_revert_of_the_deleting_commit_takes_data_out_of_the_trash() {
+fn only_reverting_the_deleting_commit_restores_a_trashed_volume() {
     let after = |message: String| volume_after(vec![('f', "6", message)]);
     assert_eq!(after("Add the claim again".to_owned()), "new");
     assert_eq!(after(reverts("146")), "new", "these commits deleted nothing");
@@ -126,7 +126,7 @@ fn a_revert_binds_a_retained_volume_again() {
 }
 
 #[test]
-fn a_released_volume_goes_to_a_claim_of_the_same_name_that_names_it() {
+fn released_volume_rebinds_only_to_a_pvc_with_the_previous_name() {
     let mut world = two_nodes();
     let named = || json!({ "storageClassName": "", "volumeName": "media" });
     world.put(volume("media", "1Gi", json!({})));
@@ -147,7 +147,7 @@ fn a_released_volume_goes_to_a_claim_of_the_same_name_that_names_it() {
 }
 
 #[test]
-fn the_deletion_of_a_namespace_is_noted_on_the_volumes_in_it() {
+fn namespace_deletion_records_the_deleting_commit_on_its_volumes() {
     let history = Commits(Vec::new());
     let mut world = two_nodes();
     let shop = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "shop" } });
@@ -166,7 +166,7 @@ fn the_deletion_of_a_namespace_is_noted_on_the_volumes_in_it() {
 }
 
 #[test]
-fn a_claim_is_lost_while_its_node_lacks_the_folder() {
+fn pvc_is_lost_while_its_directory_is_missing_from_the_node() {
     let mut world = two_nodes();
     hold(&mut world, "b", &[live("old")]);
     world.put(claim("data", json!({})));
@@ -188,7 +188,7 @@ fn a_claim_is_lost_while_its_node_lacks_the_folder() {
 }
 
 #[test]
-fn a_claim_that_no_empty_folder_can_serve_stays_pending_and_says_why() {
+fn pvc_with_data_source_or_block_mode_stays_pending_with_a_reason() {
     let snapshot =
         json!({ "apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "s" });
     let populator =
@@ -210,7 +210,7 @@ fn a_claim_that_no_empty_folder_can_serve_stays_pending_and_says_why() {
 }
 
 #[test]
-fn a_claim_with_a_data_source_gets_its_own_data_from_an_earlier_cluster() {
+fn pvc_with_a_data_source_binds_to_its_data_from_a_previous_cluster() {
     let mut world = two_nodes();
     hold(&mut world, "b", &[live("old")]);
     let source = json!({ "kind": "PersistentVolumeClaim", "name": "other" });
@@ -221,7 +221,7 @@ fn a_claim_with_a_data_source_gets_its_own_data_from_an_earlier_cluster() {
 }
 
 #[test]
-fn a_claim_whose_binding_is_in_git_finds_its_data_in_a_new_cluster() {
+fn pvc_committed_as_bound_finds_its_data_in_a_new_cluster() {
     let mut world = two_nodes();
     let mut data = claim("data", json!({ "volumeName": "pvc-old", "storageClassName": "local" }));
     data["metadata"]["annotations"] = json!({ kinds::BIND_COMPLETED: "yes" });
@@ -235,7 +235,7 @@ fn a_claim_whose_binding_is_in_git_finds_its_data_in_a_new_cluster() {
 
 /// Must not happen: the volume counts as released, and with the policy `Delete` loses its data.
 #[test]
-fn a_volume_whose_binding_is_in_git_goes_to_its_claim_in_a_new_cluster() {
+fn pv_committed_as_bound_rebinds_to_its_pvc_in_a_new_cluster() {
     let host = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["b"] });
     let committed = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "pvc-old" },

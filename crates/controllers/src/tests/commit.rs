@@ -53,7 +53,7 @@ fn generic(word: &str) -> String {
 }
 
 #[test]
-fn a_commit_becomes_healthy_and_the_next_one_too() {
+fn successive_commits_become_healthy() {
     let mut world = world();
     world.commit('a', vec![deployment("web", 2, "web:1", json!({}))], None);
     world.settle();
@@ -93,7 +93,7 @@ fn a_commit_becomes_healthy_and_the_next_one_too() {
 /// Must not happen: a stage counts as reached with the first pod, or is recorded again when a pod
 /// is replaced later.
 #[test]
-fn a_commit_notes_when_its_last_pod_has_a_node_and_when_it_runs() {
+fn commit_timings_record_when_the_last_pod_is_scheduled_and_running() {
     let mut world = World::new();
     let stages = |world: &World| {
         let timings = &world.get_commit('a').status.timings;
@@ -136,7 +136,7 @@ fn a_commit_notes_when_its_last_pod_has_a_node_and_when_it_runs() {
 }
 
 #[test]
-fn a_commit_that_starts_nothing_is_through_at_once() {
+fn commit_without_pods_is_healthy_immediately() {
     let mut world = world();
     world.commit('a', vec![deployment("web", 0, "web:1", json!({}))], None);
     world.settle();
@@ -165,7 +165,7 @@ fn a_later_commit_supersedes_an_unfinished_one() {
 /// A container that crashes: the commit names file, line and exit code once its time is over, and
 /// recovers.
 #[test]
-fn a_commit_that_fails_says_where_and_why() {
+fn failed_commit_reports_file_line_and_exit_code() {
     let mut world = world();
     world.commit('a', vec![deployment("web", 1, "web:1", json!({}))], Some(60));
     world.settle();
@@ -247,7 +247,7 @@ fn a_stuck_deployment_fails_its_commit_before_the_deadline() {
 /// A workload that was healthy may be unavailable for a moment; after that its commit degrades,
 /// with a note in Git.
 #[test]
-fn a_healthy_commit_degrades_when_its_pods_stay_away() {
+fn healthy_commit_degrades_when_its_pods_stay_unready() {
     let mut world = world();
     world.commit('a', vec![deployment("web", 1, "web:1", json!({}))], None);
     world.roll();
@@ -267,7 +267,7 @@ fn a_healthy_commit_degrades_when_its_pods_stay_away() {
 /// State keeps a bounded number of commits, the head among them whatever its age. Must not happen:
 /// a count that falls as commits are forgotten.
 #[test]
-fn old_commits_are_forgotten() {
+fn old_commits_are_pruned_but_the_head_and_totals_are_kept() {
     let mut world = world();
     world.commit('a', Vec::new(), None);
     world.settle();

@@ -72,7 +72,7 @@ fn check(world: &World, expect: &Expect) {
 }
 
 #[test]
-fn a_job_is_made_when_it_is_due_and_named_after_its_time() {
+fn job_is_created_on_schedule_and_named_after_the_scheduled_time() {
     let mut world = world(json!({ "timeZone": "Asia/Kolkata" }));
     check(&world, &expect!["active []"]);
     pass(&mut world, 39);
@@ -114,7 +114,7 @@ fn a_job_is_made_when_it_is_due_and_named_after_its_time() {
 /// Must not happen: one start has two Jobs, because another leader makes the second or because the
 /// status was not written.
 #[test]
-fn one_start_is_one_job() {
+fn each_scheduled_time_creates_only_one_job() {
     let mut world = world(json!({}));
     pass(&mut world, 40);
     let mut value = serde_json::to_value(world.get::<CronJob>("tick")).unwrap();
@@ -143,7 +143,7 @@ fn one_start_is_one_job() {
 }
 
 #[test]
-fn jobs_run_beside_each_other_wait_or_take_each_others_place() {
+fn concurrency_policy_allows_forbids_or_replaces_jobs() {
     let after_two = |policy: &str| {
         let mut world = world(json!({ "concurrencyPolicy": policy }));
         pass(&mut world, 40);
@@ -189,7 +189,7 @@ fn jobs_run_beside_each_other_wait_or_take_each_others_place() {
 }
 
 #[test]
-fn a_suspended_one_rests_and_makes_up_for_the_last_start() {
+fn suspended_cron_job_runs_only_the_last_missed_schedule_on_resume() {
     let mut world = world(json!({ "suspend": true }));
     pass(&mut world, 600);
     check(&world, &expect!["active []"]);
@@ -205,7 +205,7 @@ fn a_suspended_one_rests_and_makes_up_for_the_last_start() {
 }
 
 #[test]
-fn what_was_missed_is_told_and_what_is_too_late_is_not_made() {
+fn missed_schedules_emit_events_and_respect_the_starting_deadline() {
     let mut world = world(json!({ "suspend": true, "schedule": "@hourly" }));
     pass(&mut world, 3600);
     world.edit::<CronJob>("tick", |value| {
@@ -230,7 +230,7 @@ fn what_was_missed_is_told_and_what_is_too_late_is_not_made() {
 }
 
 #[test]
-fn the_last_jobs_that_ended_are_kept() {
+fn finished_jobs_are_kept_up_to_the_history_limits() {
     let limits = json!({ "successfulJobsHistoryLimit": 2, "failedJobsHistoryLimit": 1 });
     let mut world = world(limits);
     pass(&mut world, 40);
@@ -251,7 +251,7 @@ fn the_last_jobs_that_ended_are_kept() {
 
 /// `kubectl create job --from`: the Job counts like the others, and has one event.
 #[test]
-fn a_job_that_somebody_else_made_is_one_of_its_jobs() {
+fn manually_created_job_is_managed_by_its_cron_job() {
     let mut world = world(json!({ "schedule": "@yearly", "successfulJobsHistoryLimit": 0 }));
     let uid = world.get::<CronJob>("tick").metadata.uid.clone();
     world.put(json!({
@@ -277,7 +277,7 @@ fn a_job_that_somebody_else_made_is_one_of_its_jobs() {
 }
 
 #[test]
-fn a_schedule_without_times_and_a_refused_job_are_told() {
+fn impossible_schedule_and_failed_job_creation_emit_events() {
     let mut world = world(json!({ "schedule": "0 0 30 2 *" }));
     pass(&mut world, 60);
     check(&world, &expect!["active []"]);
@@ -309,7 +309,7 @@ fn a_schedule_without_times_and_a_refused_job_are_told() {
 
 /// A CronJob that is being deleted, or whose namespace is, starts no Jobs any more.
 #[test]
-fn one_that_goes_starts_nothing() {
+fn terminating_cron_job_starts_no_jobs() {
     let mut world = world(json!({}));
     world.edit::<CronJob>("tick", |value| {
         value["metadata"]["finalizers"] = json!(["example.org/hold"]);

@@ -81,7 +81,7 @@ fn each_node_has_one_pod_and_new_nodes_get_theirs() {
 
 /// Labels and taints decide on which nodes the pods run, also when they change; a cordon does not.
 #[test]
-fn it_follows_labels_and_taints_and_stays_on_cordoned_nodes() {
+fn daemon_pods_follow_labels_and_taints_and_stay_on_cordoned_nodes() {
     let mut world = world(&["a", "b", "c"]);
     let mut set = daemon("log:1", json!({}));
     set["spec"]["template"]["spec"]["nodeSelector"] = json!({ "disk": "ssd" });
@@ -108,7 +108,7 @@ fn it_follows_labels_and_taints_and_stays_on_cordoned_nodes() {
 
 /// A pod that a drain deletes is created again at once: DaemonSet pods may run on a cordoned node.
 #[test]
-fn a_pod_that_is_deleted_comes_back_when_it_is_gone() {
+fn deleted_pod_is_recreated_only_after_it_has_terminated() {
     let mut world = world(&["a"]);
     world.put(daemon("log:1", json!({})));
     world.roll();
@@ -123,7 +123,7 @@ fn a_pod_that_is_deleted_comes_back_when_it_is_gone() {
 
 /// A failed pod is replaced after 1, 2, 4 … seconds, so that it does not fill the log.
 #[test]
-fn failed_pods_are_replaced_later_each_time() {
+fn failed_pods_are_replaced_with_exponential_backoff() {
     let mut world = world(&["a"]);
     world.put(daemon("log:1", json!({})));
     world.roll();
@@ -149,7 +149,7 @@ fn failed_pods_are_replaced_later_each_time() {
 
 /// `kubectl rollout history` and `undo` read these versions.
 #[test]
-fn versions_are_kept_up_to_the_limit_and_one_that_comes_back_is_the_newest() {
+fn revision_history_is_limited_and_a_reused_revision_becomes_the_newest() {
     let mut world = world(&["a"]);
     let put = |world: &mut World, image: &str| {
         let mut set = daemon(image, json!({}));
@@ -177,7 +177,7 @@ fn versions_are_kept_up_to_the_limit_and_one_that_comes_back_is_the_newest() {
 
 /// Other programs write revisions of a DaemonSet, too, with a hash of their own.
 #[test]
-fn a_lost_revision_restarts_nothing() {
+fn deleting_a_controller_revision_restarts_no_pods() {
     let mut world = world(&["a"]);
     world.put(daemon("log:1", json!({})));
     world.roll();
@@ -196,7 +196,7 @@ fn a_lost_revision_restarts_nothing() {
 
 /// With `OnDelete` a pod is updated only when a user deletes it.
 #[test]
-fn on_delete_waits_for_somebody_to_delete() {
+fn on_delete_strategy_updates_only_deleted_pods() {
     let mut world = world(&["a", "b"]);
     world.put(daemon("log:1", json!({ "type": "OnDelete" })));
     world.roll();
@@ -212,7 +212,7 @@ fn on_delete_waits_for_somebody_to_delete() {
 /// A new version that does not come up stops the update after the first node; a corrected version
 /// is rolled out to all nodes.
 #[test]
-fn a_broken_version_stops_after_one_node_and_is_mended_by_the_next() {
+fn broken_update_stops_after_one_node_and_a_fixed_one_completes() {
     let mut world = world(&["a", "b", "c"]);
     world.put(daemon("log:1", json!({})));
     world.roll();
@@ -243,7 +243,7 @@ proptest! {
     /// available pod than allowed, or puts a second pod on more nodes than allowed; and the rollout
     /// ends.
     #[test]
-    fn a_rollout_keeps_its_promises(
+    fn rolling_update_respects_max_unavailable_and_max_surge(
         surges in any::<bool>(),
         most in 1usize..4,
         reports in prop::collection::vec((0usize..8, any::<bool>()), 0..60),

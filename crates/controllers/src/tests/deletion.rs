@@ -70,7 +70,7 @@ fn a_definition_with_objects_needs_approval() {
 }
 
 #[test]
-fn a_definition_of_the_gateway_api_takes_no_objects_along() {
+fn removing_a_gateway_api_crd_needs_no_prune_approval() {
     let classes = kinds::networking::gateway::built_in_definitions().next().unwrap().to_string();
     let world = running(&[OTHER, ("crd.yaml", &classes)]);
     assert!(
@@ -104,7 +104,7 @@ fn the_owner_of_a_claim_needs_approval_and_is_retained_by_a_rollback() {
 }
 
 #[test]
-fn a_claim_that_is_marked_to_be_kept_is_not_deleted_with_its_namespace() {
+fn namespace_deletion_is_refused_if_it_contains_a_pvc_marked_to_be_kept() {
     let marks =
         [("argocd.argoproj.io/sync-options", "Prune=false"), ("helm.sh/resource-policy", "keep")];
     for (name, value) in marks {

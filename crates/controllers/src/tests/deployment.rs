@@ -62,7 +62,7 @@ fn a_replica_set_without_an_owner_is_adopted_and_replaced() {
 }
 
 #[test]
-fn a_deployment_comes_up_and_says_so() {
+fn new_deployment_becomes_available_and_reports_status() {
     let mut world = world("8");
     world.put(deployment("web", 3, "web:1", json!({})));
     world.settle();
@@ -93,7 +93,7 @@ fn a_deployment_comes_up_and_says_so() {
 
 /// A rolling update has the same steps as in Kubernetes, one line each.
 #[test]
-fn a_rolling_update_keeps_kubernetes_steps() {
+fn rolling_update_takes_the_same_steps_as_kubernetes() {
     let mut world = world("8");
     let strategy =
         json!({ "strategy": { "rollingUpdate": { "maxSurge": 1, "maxUnavailable": 1 } } });
@@ -118,7 +118,7 @@ fn a_rolling_update_keeps_kubernetes_steps() {
 }
 
 #[test]
-fn a_broken_version_leaves_the_old_pods_and_times_out() {
+fn broken_rollout_keeps_old_pods_and_exceeds_the_progress_deadline() {
     let mut world = world("8");
     let deadline = json!({ "progressDeadlineSeconds": 60 });
     world.put(deployment("web", 4, "web:1", deadline.clone()));
@@ -163,7 +163,7 @@ fn recreate_waits_for_the_last_old_pod() {
 
 /// A random run of the simulator found this case.
 #[test]
-fn a_rolling_update_that_becomes_recreate_with_another_number_ends() {
+fn switching_to_recreate_and_scaling_to_zero_mid_rollout_completes() {
     let mut world = world("8");
     world.put(deployment("web", 1, "web:1", json!({})));
     world.roll();
@@ -199,7 +199,7 @@ fn history_is_kept_up_to_its_limit() {
 }
 
 #[test]
-fn scaling_in_a_rollout_is_proportional_and_pausing_stops_it() {
+fn scaling_a_paused_rollout_is_proportional() {
     let mut world = world("16");
     let surge = json!({ "strategy": { "rollingUpdate": { "maxSurge": 3, "maxUnavailable": 2 } } });
     world.put(deployment("web", 10, "web:1", surge.clone()));
@@ -223,7 +223,7 @@ fn scaling_in_a_rollout_is_proportional_and_pausing_stops_it() {
 
 /// Another ReplicaSet already has the name with this hash: the controller uses the next name.
 #[test]
-fn a_hash_collision_takes_another_name() {
+fn template_hash_collision_increments_the_collision_count() {
     let mut world = world("8");
     let value = deployment("web", 1, "web:1", json!({}));
     let admitted = super::world::admitted(value.clone());
@@ -249,7 +249,7 @@ fn a_hash_collision_takes_another_name() {
 
 /// Deleting a Deployment deletes its ReplicaSets and their pods.
 #[test]
-fn what_a_deployment_owned_goes_with_it() {
+fn deleting_a_deployment_deletes_its_replica_sets_and_pods() {
     let mut world = world("8");
     world.put(deployment("web", 2, "web:1", json!({})));
     world.roll();

@@ -52,7 +52,7 @@ fn check(world: &World, expect: &Expect) {
 }
 
 #[test]
-fn a_budget_says_how_many_pods_may_go() {
+fn pdb_status_reports_allowed_disruptions() {
     let mut world = world(4);
     world.put(web(json!({ "minAvailable": 3 })));
     world.settle();
@@ -93,7 +93,7 @@ fn a_budget_says_how_many_pods_may_go() {
 /// The desired number of pods counts, not the present one: in an update, and while the number
 /// changes.
 #[test]
-fn a_deployment_speaks_for_all_of_its_pods() {
+fn pdb_expected_pods_come_from_the_deployment_replicas() {
     let mut world = world(3);
     world.put(web(json!({ "maxUnavailable": 1 })));
     world.put(deployment("web", 5, "web:2", json!({})));
@@ -116,7 +116,7 @@ fn a_deployment_speaks_for_all_of_its_pods() {
 /// An evicted pod counts as gone at once. If it stays, it counts again after two minutes, and the
 /// entry of a deleted pod is removed.
 #[test]
-fn a_pod_that_was_noted_counts_as_gone() {
+fn disrupted_pod_counts_as_unhealthy_for_two_minutes() {
     let mut world = world(3);
     world.put(web(json!({ "minAvailable": 1 })));
     world.settle();
@@ -156,7 +156,7 @@ fn a_pod_that_was_noted_counts_as_gone() {
 /// Without a controller the expected number of pods is unknown: a percentage allows no disruption,
 /// an absolute number still works.
 #[test]
-fn pods_without_a_controller_count_by_number_only() {
+fn pdb_for_pods_without_a_controller_supports_only_integer_min_available() {
     let mut world = World::new();
     world.node("a", "64", "64Gi");
     world.put(pod("web", "1", json!({})));

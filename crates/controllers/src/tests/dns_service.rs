@@ -45,7 +45,7 @@ fn endpoints(world: &World) -> Vec<&str> {
 }
 
 #[test]
-fn the_usual_address_leads_to_the_name_servers_of_the_nodes() {
+fn kube_dns_service_has_the_node_dns_servers_as_endpoints() {
     let mut world = world();
     assert_eq!(address(&world), None);
     commit(&mut world, '1', vec![]);
@@ -61,14 +61,14 @@ fn the_usual_address_leads_to_the_name_servers_of_the_nodes() {
 }
 
 #[test]
-fn an_address_in_use_is_not_taken() {
+fn kube_dns_service_does_not_take_a_cluster_ip_in_use() {
     let mut world = world();
     commit(&mut world, '1', vec![service("other", "10.96.0.10")]);
     assert!(address(&world).is_some_and(|address| address != "10.96.0.10"));
 }
 
 #[test]
-fn a_committed_service_replaces_it_with_any_address_until_it_is_removed() {
+fn committed_kube_dns_service_replaces_the_built_in_one_until_removed() {
     let mut world = world();
     commit(&mut world, '1', vec![]);
     commit(&mut world, '2', vec![service("kube-dns", "10.96.0.53")]);

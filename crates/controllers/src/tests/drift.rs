@@ -29,7 +29,7 @@ fn delete(cluster: &mut Cluster, text: &str) {
 /// Must not happen: an object is created again although Git does not have it, its deletion has not
 /// ended, or it belongs to another source.
 #[test]
-fn what_git_says_and_nobody_else_took_is_made_again() {
+fn deleted_object_from_git_is_recreated_as_drift() {
     let mut cluster = shop();
     assert!(gone(cluster.state.view(), MAIN_SOURCE).is_empty(), "a settled cluster has no drift");
     let before = cluster.state.view().object(&key("Service/shop/web")).unwrap().clone();
@@ -57,7 +57,7 @@ fn what_git_says_and_nobody_else_took_is_made_again() {
 
 /// The lost objects of a namespace that is being deleted are not made again.
 #[test]
-fn nothing_is_made_in_a_namespace_that_ends() {
+fn drift_is_not_corrected_in_a_terminating_namespace() {
     let mut cluster = shop();
     delete(&mut cluster, "Service/shop/web");
     assert_eq!(gone(cluster.state.view(), MAIN_SOURCE).len(), 1);

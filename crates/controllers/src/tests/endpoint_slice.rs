@@ -65,7 +65,7 @@ fn line(slice: &EndpointSlice) -> String {
 }
 
 #[test]
-fn endpoints_follow_pods() {
+fn endpoint_slices_track_pod_readiness_and_termination() {
     let mut world = world();
     world.put(service("web", json!({})));
     world.settle();
@@ -159,7 +159,7 @@ fn slices_are_bounded_and_stable() {
 
 /// `trafficDistribution` becomes hints, which follow the zone of a node.
 #[test]
-fn endpoints_have_the_hints_that_their_service_wants() {
+fn traffic_distribution_sets_endpoint_hints() {
     let mut world = world();
     world.put(with_port(deployment("web", 1, "web:1", json!({})), 80));
     world.put(service("web", json!({ "trafficDistribution": "PreferSameNode" })));

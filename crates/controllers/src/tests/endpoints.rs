@@ -57,7 +57,7 @@ fn check(world: &World, expect: &Expect) {
 }
 
 #[test]
-fn endpoints_say_what_the_slices_say() {
+fn endpoints_track_the_pods_of_their_service() {
     let mut world = world();
     world.put(web(json!({})));
     world.settle();
@@ -89,7 +89,7 @@ fn endpoints_say_what_the_slices_say() {
 
 /// A Service of both families has slices of both, each with the pods' addresses of its family.
 #[test]
-fn each_family_has_its_slices() {
+fn dual_stack_service_has_slices_for_each_ip_family() {
     let mut world = world();
     let ipv6 = Ipv6Ranges {
         services: "fd00:96::/112".parse().unwrap(),
@@ -144,7 +144,7 @@ fn headless_services_have_endpoints_without_ports() {
 
 /// At most a thousand addresses are written, and an annotation says that there are more.
 #[test]
-fn endpoints_are_cut_at_a_thousand() {
+fn endpoints_are_truncated_at_1000_addresses() {
     let mut world = world();
     world.put(web(json!({})));
     for n in 0..1001 {
@@ -193,7 +193,7 @@ fn slices(world: &World, expect: &Expect) {
 }
 
 #[test]
-fn hand_made_endpoints_are_mirrored() {
+fn manual_endpoints_are_mirrored_to_endpoint_slices() {
     let mut world = world();
     world.put(by_hand(json!([
         { "addresses": [{ "ip": "10.1.0.1" }, { "ip": "fd00::1" }],
@@ -244,7 +244,7 @@ fn hand_made_endpoints_are_mirrored() {
 /// When a Service gets a selector, the cluster writes its Endpoints, and the mirrored slices
 /// disappear.
 #[test]
-fn a_selector_ends_the_mirroring() {
+fn adding_a_selector_stops_endpoint_mirroring() {
     let mut world = world();
     world.put(service(json!({ "ports": [{ "port": 80 }] })));
     world.put(by_hand(json!([{ "addresses": [{ "ip": "10.1.0.1" }], "ports": [{ "port": 80 }] }])));

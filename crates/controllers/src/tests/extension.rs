@@ -32,7 +32,7 @@ fn server(world: &World, name: &str) -> Option<ExtensionServer> {
 }
 
 #[test]
-fn the_reason_names_what_is_missing_behind_an_api_service() {
+fn unavailable_api_service_reason_names_the_missing_backend() {
     let mut world = World::new();
     world.put(registration("acme.example", "v1"));
     let server = server(&world, "v1.acme.example").unwrap();
@@ -70,7 +70,7 @@ fn the_reason_names_what_is_missing_behind_an_api_service() {
 }
 
 #[test]
-fn a_check_is_recorded_once_and_only_for_the_server_that_was_checked() {
+fn availability_check_is_recorded_once_and_stale_results_are_ignored() {
     let mut world = World::new();
     world.put(registration("acme.example", "v1"));
     let server = server(&world, "v1.acme.example").unwrap();
@@ -90,7 +90,7 @@ fn a_check_is_recorded_once_and_only_for_the_server_that_was_checked() {
 }
 
 #[test]
-fn a_replacement_of_the_metrics_stays_until_it_is_deleted() {
+fn custom_metrics_server_api_service_is_kept_until_deleted() {
     let mut world = World::new();
     world.put(registration("metrics.k8s.io", "v1beta1"));
     world.settle();
@@ -103,7 +103,7 @@ fn a_replacement_of_the_metrics_stays_until_it_is_deleted() {
 }
 
 #[test]
-fn extension_servers_always_find_the_current_certificates() {
+fn extension_apiserver_authentication_config_map_stays_current() {
     let mut world = World::new();
     let publish = |world: &mut World, front_proxy_cas| {
         let trust = ClientTrust { user_cas: "users", front_proxy_cas, front_proxy_user: "proxy" };

@@ -46,7 +46,7 @@ fn conditions(world: &World) -> String {
 }
 
 #[test]
-fn nothing_is_taken_from_the_cluster_or_another_namespace() {
+fn external_ips_cannot_take_ports_of_the_cluster_or_other_namespaces() {
     let mut world = world();
     let node_port = json!({ "type": "NodePort", "ports": [{ "port": 80, "nodePort": 30080 }] });
     put(&mut world, "bank", "open", node_port);
@@ -88,7 +88,7 @@ fn nothing_is_taken_from_the_cluster_or_another_namespace() {
 }
 
 #[test]
-fn an_address_stays_with_its_holder_until_it_is_given_up() {
+fn external_ip_stays_with_its_service_until_released() {
     let mut world = world();
     put(&mut world, "default", "old", external("203.0.113.1", 80));
     world.settle();
@@ -111,7 +111,7 @@ fn an_address_stays_with_its_holder_until_it_is_given_up() {
 }
 
 #[test]
-fn the_ports_of_ingresses_are_closed_to_services_once_a_host_is_reserved() {
+fn ingress_ports_are_denied_to_external_ips_once_a_host_is_reserved() {
     let mut world = world();
     put(&mut world, "default", "proxy", external("192.0.2.1", 80));
     world.settle();
@@ -125,7 +125,7 @@ fn the_ports_of_ingresses_are_closed_to_services_once_a_host_is_reserved() {
 }
 
 #[test]
-fn a_namespace_has_only_the_addresses_that_it_is_allowed() {
+fn external_ips_are_limited_to_the_allowlist_of_the_namespace() {
     let mut world = world();
     put(&mut world, "bank", "git-host", external("198.51.100.7", 8000));
     put(&mut world, "bank", "own", external("203.0.113.7", 8000));
@@ -140,7 +140,7 @@ fn a_namespace_has_only_the_addresses_that_it_is_allowed() {
 }
 
 #[test]
-fn many_services_are_decided_in_one_step() {
+fn many_services_are_reconciled_in_one_pass() {
     let mut world = world();
     for port in 1..=200 {
         put(&mut world, "default", &format!("s{port}"), external("203.0.113.1", port));

@@ -41,7 +41,7 @@ fn rollout(world: &World, digit: char) -> RolloutState {
 }
 
 #[test]
-fn a_rollout_fails_at_its_deadline_and_for_good() {
+fn rollout_fails_permanently_at_its_deadline() {
     let mut world = world();
     after(&mut world, 59);
     assert_eq!(due(&world), None);
@@ -72,7 +72,7 @@ fn a_later_commit_neither_extends_nor_inherits_a_failure() {
 }
 
 #[test]
-fn all_commits_since_a_workload_was_ready_are_at_fault() {
+fn failure_blames_all_commits_since_the_workload_was_last_ready() {
     let mut world = world();
     after(&mut world, 50);
     world.commit('c', vec![app("web", "web:3")], Some(60));
@@ -96,7 +96,7 @@ fn a_workload_without_a_good_version_is_not_rolled_back() {
 }
 
 #[test]
-fn a_commit_that_cannot_be_rolled_back_says_why_and_may_recover() {
+fn abandoned_rollback_records_a_warning_and_the_commit_can_recover() {
     let mut world = world();
     after(&mut world, 61);
     let commands = failure::abandon(world.view(), &CommitName::new(MAIN_SOURCE, &id('b')), "why");

@@ -53,7 +53,7 @@ pub(super) fn check(world: &World, wanted: &[Value], deletes: &[Key], expected: 
 
 /// Must not happen: unchanged pods count as new, or a commit that changes no pod gets a forecast.
 #[test]
-fn only_new_pods_are_placed() {
+fn forecast_schedules_only_new_pods() {
     let world = web();
     check(&world, &[sized("web", 2, "web:1", "1")], &[], expect![""]);
     check(&world, &[sized("web", 1, "web:1", "1")], &[], expect![""]);
@@ -82,7 +82,7 @@ fn only_new_pods_are_placed() {
 /// The pods that a commit deletes make room for its new ones; a pod without room has the
 /// scheduler's message.
 #[test]
-fn what_does_not_fit_is_told_with_what_goes_taken_into_account() {
+fn forecast_reports_unschedulable_pods_and_accounts_for_deletions() {
     let world = web();
     let big = sized("big", 2, "big:1", "2");
     check(
@@ -124,7 +124,7 @@ fn what_does_not_fit_is_told_with_what_goes_taken_into_account() {
 
 /// A quota in the same commit counts, and the replaced pods are subtracted.
 #[test]
-fn what_a_policy_refuses_is_told() {
+fn forecast_reports_pods_rejected_by_a_resource_quota() {
     let world = web();
     let quota = json!({
         "apiVersion": "v1", "kind": "ResourceQuota",
@@ -153,7 +153,7 @@ fn what_a_policy_refuses_is_told() {
 
 /// Must not happen: pods that stay, or that are ending already, count as replaced by the commit.
 #[test]
-fn a_revert_in_the_middle_of_a_rollout_ends_the_new_pods_alone() {
+fn forecast_of_a_mid_rollout_revert_terminates_only_the_new_pods() {
     let mut world = web();
     let of = |world: &World, image: &str| -> BTreeSet<Key> {
         let image = Some(image);
@@ -181,7 +181,7 @@ fn a_revert_in_the_middle_of_a_rollout_ends_the_new_pods_alone() {
 
 /// Must not happen: a file without `replicas` counts as one pod, although a user asked for more.
 #[test]
-fn who_scales_says_how_many_pods_run() {
+fn forecast_uses_the_live_replica_count_when_the_manifest_omits_it() {
     let world = web();
     let placed = |image: &str| {
         let mut open = desired(&sized("web", 1, image, "1"));

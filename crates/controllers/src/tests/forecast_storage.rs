@@ -62,7 +62,7 @@ fn with_port(name: &str, image: &str, spec: Value) -> Value {
 }
 
 #[test]
-fn the_claims_and_classes_of_the_commit_count() {
+fn forecast_uses_pvcs_and_storage_classes_of_the_same_commit() {
     let world = world(&["a"]);
     check(
         &world,
@@ -107,7 +107,7 @@ fn the_claims_and_classes_of_the_commit_count() {
 }
 
 #[test]
-fn one_volume_serves_one_claim() {
+fn forecast_binds_each_pv_to_only_one_pvc() {
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "disk" },
         "spec": {
@@ -129,7 +129,7 @@ fn one_volume_serves_one_claim() {
 }
 
 #[test]
-fn a_stateful_set_stays_with_its_data_and_loses_it_by_a_new_name() {
+fn forecast_pins_a_stateful_set_to_its_volumes_and_a_rename_gets_empty_ones() {
     let mut world = world(&["a"]);
     world.commit('1', vec![stateful_set("db", 1, None)], None);
     world.roll();
@@ -186,7 +186,7 @@ fn an_update_that_needs_the_host_port_of_its_old_pod_stalls() {
 }
 
 #[test]
-fn vet_warns_of_what_holds_on_any_nodes() {
+fn vet_warns_of_storage_and_host_port_problems_without_knowing_the_nodes() {
     let warnings = |objects: &[Value]| {
         let (world, wanted) = (World::new(), objects.iter().map(desired).collect::<Vec<_>>());
         let all = vet::warnings(world.view(), &wanted, world.now);

@@ -76,7 +76,7 @@ fn state(world: &World, name: &CommitName) -> CommitState {
 /// Must not happen: a team's commit runs in a freeze of the whole cluster, waits although the
 /// freeze has ended, or waits without a reason in its status.
 #[test]
-fn a_commit_of_another_source_is_held_until_the_main_one_thaws() {
+fn freeze_in_the_main_source_blocks_other_sources_until_lifted() {
     let mut world = in_a_freeze("");
     waits(&mut world);
     expect!["False Frozen: the freeze audit holds it until 2023-11-14T23:13:20Z: the audit; the trailer Freeze-Override lets one commit through"]
@@ -107,7 +107,7 @@ fn a_commit_of_another_source_is_held_until_the_main_one_thaws() {
 }
 
 #[test]
-fn it_is_taken_when_the_time_is_over_or_says_why_it_cannot_wait() {
+fn frozen_commit_is_admitted_after_expiry_or_with_an_override() {
     let mut world = in_a_freeze("");
     waits(&mut world);
     let urgent = [("Freeze-Override", "the shop is down")];
@@ -124,7 +124,7 @@ fn it_is_taken_when_the_time_is_over_or_says_why_it_cannot_wait() {
 }
 
 #[test]
-fn a_freeze_is_for_the_sources_it_names() {
+fn freeze_applies_only_to_the_listed_sources() {
     let held = |more: &str| {
         let world = in_a_freeze(more);
         let until = world.now.plus_seconds(3600);
@@ -147,7 +147,7 @@ fn other() -> String {
 
 /// A team may freeze itself, but no other source; and no freeze may name a missing source.
 #[test]
-fn a_team_freezes_itself_and_nobody_else() {
+fn secondary_source_can_freeze_only_itself() {
     let mut world = world(json!({ "url": URL }));
     let own = |more: &str| frozen(Timestamp(world.now.0 + 60_000), more);
     let (mine, others) = (own(""), own(", sources: [main]"));
@@ -173,7 +173,7 @@ fn a_team_freezes_itself_and_nobody_else() {
 
 /// A rollout that fails during a freeze is reverted anyway.
 #[test]
-fn what_fails_in_a_freeze_is_taken_back() {
+fn failed_rollout_is_reverted_during_a_freeze() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60 }), &[]);
     let until = world.now.plus_seconds(3600);
     main_says(&mut world, 'e', &frozen(until, ""));

@@ -72,7 +72,7 @@ fn check(world: &World, expect: &Expect) {
 }
 
 #[test]
-fn what_was_owned_follows_its_owner() {
+fn dependents_are_deleted_with_their_owner() {
     let mut world = world(&[("a", &[]), ("b", &["a"]), ("c", &["b"]), ("free", &[])]);
     delete(&mut world, "a", None);
     world.settle();
@@ -81,7 +81,7 @@ fn what_was_owned_follows_its_owner() {
 
 /// An object is deleted with its last owner; references to deleted owners are removed.
 #[test]
-fn an_object_outlives_all_but_the_last_of_its_owners() {
+fn dependent_is_deleted_only_with_its_last_owner() {
     let mut world = world(&[("a", &[]), ("b", &[]), ("both", &["a", "b"])]);
     delete(&mut world, "a", None);
     world.settle();
@@ -98,7 +98,7 @@ fn an_object_outlives_all_but_the_last_of_its_owners() {
 
 /// A foreground deletion keeps objects that have another owner.
 #[test]
-fn a_foreground_deletion_spares_what_another_owns() {
+fn foreground_deletion_keeps_dependents_with_another_owner() {
     let mut world = world(&[("a", &[]), ("b", &[]), ("both", &["a", "b"]), ("only", &["a"])]);
     delete(&mut world, "a", Some("foregroundDeletion"));
     world.settle();
@@ -113,7 +113,7 @@ fn a_foreground_deletion_spares_what_another_owns() {
 /// In a foreground deletion the owner is deleted last: it waits for dependents with
 /// `blockOwnerDeletion`, and for no others.
 #[test]
-fn a_foreground_deletion_waits_for_what_blocks_it() {
+fn foreground_deletion_waits_for_block_owner_deletion_dependents() {
     let held = |blocks: bool| {
         let mut world = world(&[("a", &[])]);
         let owner = owner(&world, "a", blocks);
@@ -140,7 +140,7 @@ fn a_foreground_deletion_waits_for_what_blocks_it() {
 
 /// The dependents of a dependent go first too.
 #[test]
-fn a_foreground_deletion_goes_from_the_leaves_up() {
+fn foreground_deletion_deletes_transitive_dependents_first() {
     let mut world = world(&[("a", &[]), ("b", &["a"])]);
     let mut leaf = map("leaf", &[owner(&world, "b", true)]);
     leaf["metadata"]["finalizers"] = json!(["example.com/hold"]);
@@ -161,7 +161,7 @@ fn a_foreground_deletion_goes_from_the_leaves_up() {
 
 /// Objects that own each other do not wait for each other.
 #[test]
-fn a_circle_of_owners_comes_to_its_end() {
+fn foreground_deletion_of_an_ownership_cycle_completes() {
     let mut world = world(&[("a", &[]), ("b", &["a"]), ("c", &["b"])]);
     let back = owner(&world, "c", true);
     world.edit::<ConfigMap>("a", |value| value["metadata"]["ownerReferences"] = json!([back]));
@@ -172,7 +172,7 @@ fn a_circle_of_owners_comes_to_its_end() {
 }
 
 #[test]
-fn an_orphaning_owner_lets_go_of_what_it_owned() {
+fn orphan_deletion_removes_owner_references() {
     let mut world = world(&[("a", &[]), ("b", &[]), ("both", &["a", "b"]), ("only", &["a"])]);
     delete(&mut world, "a", Some("orphan"));
     world.settle();
@@ -192,7 +192,7 @@ fn reference(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
 /// An owner in another namespace does not count, whatever its uid. Objects with an owner of an
 /// unknown kind are left alone.
 #[test]
-fn owners_are_looked_for_where_they_can_be() {
+fn owner_references_resolve_only_in_the_same_namespace_or_cluster_scope() {
     let mut world = World::new();
     world.put(json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "shop" } }));
     world.put(json!({

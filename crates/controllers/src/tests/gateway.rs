@@ -54,7 +54,7 @@ fn of_route(world: &World, namespace: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_route_is_attached_and_says_so() {
+fn route_attaches_to_its_gateway_and_reports_conditions() {
     let mut world = World::new();
     node(&mut world, "a", "192.0.2.1", Some("True"));
     node(&mut world, "off", "192.0.2.2", None);
@@ -80,7 +80,7 @@ fn a_route_is_attached_and_says_so() {
 
 /// Must not happen: a listener accepts clients that its author wants to refuse.
 #[test]
-fn a_listener_that_would_check_clients_is_refused() {
+fn listener_with_client_certificate_validation_is_rejected() {
     let mut world = World::new();
     node(&mut world, "a", "192.0.2.1", Some("True"));
     let https = json!({
@@ -99,7 +99,7 @@ fn a_listener_that_would_check_clients_is_refused() {
 
 /// Must not happen: a route of another namespace takes requests without permission.
 #[test]
-fn routes_of_other_namespaces_are_let_in_by_label() {
+fn routes_of_other_namespaces_are_allowed_by_namespace_selector() {
     let mut world = World::new();
     node(&mut world, "a", "192.0.2.1", Some("True"));
     let namespace = |labels: Value| {
@@ -126,7 +126,7 @@ fn routes_of_other_namespaces_are_let_in_by_label() {
 }
 
 #[test]
-fn the_gateways_of_others_are_left_alone() {
+fn gateways_of_other_controllers_are_ignored() {
     let mut world = World::new();
     node(&mut world, "a", "192.0.2.1", Some("True"));
     world.put(json!({
@@ -145,7 +145,7 @@ fn the_gateways_of_others_are_left_alone() {
 
 /// Must not happen: a node gets a private key that it does not use.
 #[test]
-fn only_nodes_that_answer_get_the_secrets_of_gateways() {
+fn only_ingress_nodes_receive_gateway_tls_secrets() {
     let mut world = World::new();
     node(&mut world, "answers", "192.0.2.1", Some("True"));
     node(&mut world, "off", "192.0.2.2", None);

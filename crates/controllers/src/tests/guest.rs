@@ -130,7 +130,7 @@ pub(super) fn map(name: &str) -> Key {
 }
 
 #[test]
-fn a_source_holds_what_it_may() {
+fn source_is_limited_to_its_allowed_namespaces_and_kinds() {
     let url = "https://example.org/team.git";
     let elsewhere = MAP.replace("namespace: team", "namespace: other");
     let role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: r}\n";
@@ -163,7 +163,7 @@ fn a_source_holds_what_it_may() {
 }
 
 #[test]
-fn a_source_does_what_its_service_account_may() {
+fn source_is_limited_by_the_rbac_of_its_service_account() {
     let mut world = world(json!({
         "url": "https://example.org/team.git", "serviceAccount": "team/deployer",
     }));
@@ -205,7 +205,7 @@ fn a_source_does_what_its_service_account_may() {
 }
 
 #[test]
-fn a_source_grants_only_what_its_service_account_has() {
+fn source_cannot_bind_roles_beyond_its_service_account() {
     const RBAC: &str = "rbac.authorization.k8s.io";
     let mut world = world(json!({
         "url": "https://example.org/team.git", "serviceAccount": "team/deployer",
@@ -240,7 +240,7 @@ fn a_source_grants_only_what_its_service_account_has() {
 }
 
 #[test]
-fn an_object_has_one_place() {
+fn object_can_belong_to_only_one_source() {
     let mut world = world(json!({ "url": "https://example.org/team.git" }));
     let first = candidate(&world, "team", 'b', &[("a.yaml", MAP)]);
     take(&mut world, &first);
@@ -258,7 +258,7 @@ fn an_object_has_one_place() {
 }
 
 #[test]
-fn each_source_deletes_what_is_its_own() {
+fn each_source_prunes_only_its_own_objects() {
     let mut world = world(json!({ "url": "https://example.org/team.git" }));
     let two = MAP.replace("name: m,", "name: two,");
     let both = candidate(&world, "team", 'b', &[("a.yaml", MAP), ("b.yaml", &two)]);
@@ -284,7 +284,7 @@ fn each_source_deletes_what_is_its_own() {
 }
 
 #[test]
-fn what_a_source_brought_stays_when_it_says_so() {
+fn objects_of_a_deleted_source_are_kept_when_pruning_is_disabled() {
     let spec = json!({ "url": "https://example.org/team.git", "prune": { "disabled": true } });
     let mut world = world(spec);
     let first = candidate(&world, "team", 'b', &[("a.yaml", MAP)]);
@@ -300,7 +300,7 @@ fn what_a_source_brought_stays_when_it_says_so() {
 }
 
 #[test]
-fn the_status_of_a_source_says_how_its_newest_commit_does() {
+fn source_ready_condition_reflects_its_latest_commit() {
     let mut world = world(json!({ "url": "https://example.org/team.git", "deadlineSeconds": 60 }));
     let web = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web, namespace: team}\n\
                spec:\n  selector: {matchLabels: {app: web}}\n  template:\n    \
@@ -338,7 +338,7 @@ fn the_status_of_a_source_says_how_its_newest_commit_does() {
 /// A running commit is judged again when its source or the rights of its account change; it keeps
 /// running whatever the result.
 #[test]
-fn a_commit_is_judged_again_by_a_newer_policy() {
+fn commit_is_revalidated_when_source_policy_or_rbac_changes() {
     let url = "https://example.org/team.git";
     let mut world = world(json!({ "url": url }));
     let first = candidate(&world, "team", 'b', &[("a.yaml", MAP)]);
@@ -393,7 +393,7 @@ fn a_commit_is_judged_again_by_a_newer_policy() {
 
 /// In an older log the commit of another source is recorded as its `GitSource`.
 #[test]
-fn a_log_of_before_tells_a_source_alone() {
+fn legacy_log_entry_with_a_git_source_record_updates_only_its_status() {
     let mut world = world(json!({ "url": URL }));
     let mut record = world.view().get::<GitSource>("", "team").unwrap().clone();
     record.spec.url = "https://example.org/another.git".to_owned();
@@ -413,7 +413,7 @@ fn a_log_of_before_tells_a_source_alone() {
 
 /// In an older log a command without a source belongs to the main source.
 #[test]
-fn a_log_of_before_reads_as_the_main_source() {
+fn legacy_log_entry_without_a_source_defaults_to_main() {
     let record = Object::of(&Commit::named(&"a".repeat(40))).unwrap();
     let text = json!({ "adopt": {
         "commit": "a".repeat(40), "base": null, "record": record.value(), "upserts": [],
@@ -509,7 +509,7 @@ fn a_failed_rollout_of_another_source_is_rolled_back_once() {
 }
 
 #[test]
-fn the_content_that_failed_is_not_run_again_and_a_newer_push_counts() {
+fn previously_failed_content_is_refused_without_a_retry_trailer() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60 }), &[]);
     goes_back(&mut world);
     let files = [("elsewhere.yaml", &*web("web:2"))];
@@ -534,7 +534,7 @@ fn the_content_that_failed_is_not_run_again_and_a_newer_push_counts() {
 /// After a change of the policy the failed commit is judged again: it is refused, keeps the record
 /// of its failure, and does not run.
 #[test]
-fn a_failed_commit_is_not_run_by_a_change_of_its_source() {
+fn editing_a_source_does_not_reapply_its_failed_commit() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60 }), &[]);
     goes_back(&mut world);
     let mut source = world.view().get::<GitSource>("", "team").unwrap().clone();
@@ -552,7 +552,7 @@ fn a_failed_commit_is_not_run_by_a_change_of_its_source() {
 }
 
 #[test]
-fn a_source_and_a_commit_of_it_say_what_a_failure_leads_to() {
+fn on_failure_trailer_overrides_the_on_failure_policy_of_the_source() {
     for (policy, trailer, expected) in [
         ("hold", None, Some(RevertState::Held)),
         ("ignore", None, None),
@@ -570,7 +570,7 @@ fn a_source_and_a_commit_of_it_say_what_a_failure_leads_to() {
 }
 
 #[test]
-fn a_source_that_goes_takes_its_commits_and_what_was_to_be_pushed_there() {
+fn deleting_a_source_removes_its_commits_and_pending_reverts() {
     let mut world = failed(json!({ "url": URL, "deadlineSeconds": 60 }), &[]);
     let spaces = "apiVersion: v1\nkind: Namespace\nmetadata: {name: team}\n---\n\
                   apiVersion: v1\nkind: Namespace\nmetadata: {name: other}\n";
@@ -642,7 +642,7 @@ fn sees(world: &mut World, name: &str, digit: char) {
 }
 
 #[test]
-fn a_commit_waits_for_the_sources_that_come_first_and_what_runs_does_not() {
+fn depends_on_blocks_new_commits_but_not_the_applied_one() {
     let mut world = pair();
     let waits = |world: &World, digit| {
         source_order::waits_for(world.view(), "app", &id(digit)).unwrap_or_default()
@@ -685,7 +685,7 @@ fn a_commit_waits_for_the_sources_that_come_first_and_what_runs_does_not() {
 }
 
 #[test]
-fn sources_that_wait_for_nobody_or_for_each_other_are_refused_with_their_place() {
+fn missing_or_cyclic_source_dependencies_are_refused_with_file_and_line() {
     let source = |name: &str, before: &str| {
         format!(
             "apiVersion: mainstay.io/v1\nkind: GitSource\nmetadata: {{name: {name}}}\n\
@@ -719,7 +719,7 @@ fn sources_that_wait_for_nobody_or_for_each_other_are_refused_with_their_place()
 
 /// A revert without a source's name, as in an older log, belongs to the main source.
 #[test]
-fn the_names_of_commits_stand_in_the_log_as_before() {
+fn commit_name_serialization_is_backward_compatible() {
     let item = |item: &OutboxItem| serde_json::to_value(item).unwrap();
     let main = CommitName::new(MAIN_SOURCE, &id('b'));
     assert_eq!(item(&OutboxItem::Revert(main.clone())), json!({ "revert": "b".repeat(40) }));
@@ -735,7 +735,7 @@ fn the_names_of_commits_stand_in_the_log_as_before() {
 
 /// Must not happen: a commit is accepted although one of its objects does not fit into the log.
 #[test]
-fn an_object_that_is_too_large_for_the_log_is_refused_where_it_stands() {
+fn object_too_large_for_the_raft_log_is_refused_with_file_and_line() {
     let mut world = world(json!({ "url": "https://git.example.org/team.git" }));
     let file = |letters: usize| format!("{MAP}data: {{a: {}}}\n", "x".repeat(letters));
     let letters = 1_048_000;
@@ -754,7 +754,7 @@ fn an_object_that_is_too_large_for_the_log_is_refused_where_it_stands() {
 
 /// Must not happen: a fetch without news writes to the log.
 #[test]
-fn a_source_says_since_when_its_newest_commit_is_known() {
+fn last_fetch_time_is_written_only_when_the_tip_changes() {
     let mut world = World::new();
     let look = |world: &World, digit: char| {
         let tip = CommitId::parse(&digit.to_string().repeat(40)).unwrap();

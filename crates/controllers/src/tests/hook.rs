@@ -101,7 +101,7 @@ fn state(world: &World, digit: char) -> CommitState {
 }
 
 #[test]
-fn hooks_run_before_and_after_and_the_commit_is_healthy_then() {
+fn pre_sync_and_post_sync_hooks_run_before_the_commit_is_healthy() {
     let mut world = world();
     let all = || {
         vec![
@@ -140,7 +140,7 @@ fn hooks_run_before_and_after_and_the_commit_is_healthy_then() {
 
 /// Running workloads that the commit changes wait for the hook as well; unchanged ones do not.
 #[test]
-fn nothing_that_the_commit_changed_is_touched_before() {
+fn changed_workloads_wait_for_pre_sync_hooks() {
     let mut world = world();
     world.commit('a', vec![web("web:1")], None);
     world.settle();
@@ -154,7 +154,7 @@ fn nothing_that_the_commit_changed_is_touched_before() {
 }
 
 #[test]
-fn a_hook_that_fails_fails_the_commit_and_the_alarm_runs() {
+fn failed_hook_fails_the_commit_and_runs_the_sync_fail_hook() {
     let mut world = world();
     world.commit('a', vec![web("web:1")], None);
     world.settle();
@@ -201,7 +201,7 @@ fn a_stateful_set_that_waits_for_a_hook_replaces_its_only_pod_in_the_old_version
 }
 
 #[test]
-fn a_hook_that_is_done_goes_and_is_not_missed() {
+fn succeeded_hook_is_deleted_by_policy_without_causing_drift() {
     let mut world = world();
     let policy = [("argocd.argoproj.io/hook-delete-policy", "HookSucceeded")];
     world.commit('a', vec![hook("smoke", "PostSync", &policy), web("web:1")], None);
@@ -233,7 +233,7 @@ fn a_pod_may_be_a_hook() {
 }
 
 #[test]
-fn a_newer_commit_ends_the_waiting() {
+fn newer_commit_cancels_the_wait_for_a_hook() {
     let mut world = world();
     world.commit('a', vec![hook("migrate", "PreSync", &[]), web("web:1")], None);
     world.settle();

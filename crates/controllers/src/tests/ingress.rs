@@ -75,7 +75,7 @@ fn an_unknown_class_gets_a_warning() {
 }
 
 #[test]
-fn an_ingress_is_reached_at_the_nodes_that_answer() {
+fn ingress_status_lists_the_addresses_of_serving_nodes() {
     let mut world = World::new();
     node(&mut world, "b", "192.0.2.2", Some("True"));
     node(&mut world, "a", "192.0.2.1", Some("True"));
@@ -104,7 +104,7 @@ fn an_ingress_is_reached_at_the_nodes_that_answer() {
 }
 
 #[test]
-fn there_is_a_default_class() {
+fn default_ingress_class_exists_and_is_recreated() {
     let mut world = World::new();
     let class = world.view().get::<IngressClass>("", "mainstay").unwrap();
     assert_eq!(class.spec.as_ref().unwrap().controller.as_deref(), Some("mainstay.io/ingress"));
@@ -115,7 +115,7 @@ fn there_is_a_default_class() {
 
 /// What must not happen: a private key on a node that does not answer for Ingresses.
 #[test]
-fn only_nodes_that_answer_get_the_secrets_of_ingresses() {
+fn only_ingress_nodes_receive_ingress_tls_secrets() {
     let mut world = World::new();
     node(&mut world, "answers", "192.0.2.1", Some("False"));
     node(&mut world, "off", "192.0.2.2", None);
@@ -132,7 +132,7 @@ fn only_nodes_that_answer_get_the_secrets_of_ingresses() {
 }
 
 #[test]
-fn a_certificate_that_cannot_be_shown_is_told_once() {
+fn missing_or_invalid_tls_secret_emits_one_event_each() {
     let mut world = World::new();
     node(&mut world, "a", "192.0.2.1", Some("True"));
     world.put(ingress("cert"));

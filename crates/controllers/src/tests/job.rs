@@ -155,7 +155,7 @@ fn a_job_runs_its_pods_until_enough_have_succeeded() {
 
 /// A counted pod may be deleted; it still counts once.
 #[test]
-fn a_pod_counts_once_though_it_is_deleted() {
+fn succeeded_pod_is_counted_once_even_if_deleted() {
     let mut world = world();
     world.put(job(json!({ "completions": 2, "parallelism": 1 })));
     world.settle();
@@ -171,7 +171,7 @@ fn a_pod_counts_once_though_it_is_deleted() {
 }
 
 #[test]
-fn failures_are_tried_again_ever_later_until_there_are_too_many() {
+fn failed_pods_are_retried_with_backoff_until_the_backoff_limit() {
     let mut world = world();
     world.put(job(json!({ "backoffLimit": 2 })));
     world.settle();
@@ -206,7 +206,7 @@ fn failures_are_tried_again_ever_later_until_there_are_too_many() {
 
 /// The Job has failed only when its last pod is gone; the pods that it ends count as failed too.
 #[test]
-fn a_failed_job_ends_the_pods_that_still_run() {
+fn failed_job_terminates_its_running_pods() {
     let mut world = world();
     world.put(job(json!({ "completions": 2, "parallelism": 2, "backoffLimit": 0 })));
     world.settle();
@@ -230,7 +230,7 @@ fn a_failed_job_ends_the_pods_that_still_run() {
 }
 
 #[test]
-fn the_deadline_counts_more_than_the_limit() {
+fn active_deadline_fails_the_job_before_the_backoff_limit() {
     let mut world = world();
     world.put(job(json!({ "activeDeadlineSeconds": 5 })));
     world.settle();
@@ -248,7 +248,7 @@ fn the_deadline_counts_more_than_the_limit() {
 }
 
 #[test]
-fn restarts_in_place_count_too() {
+fn container_restarts_count_toward_the_backoff_limit() {
     let mut world = world();
     let mut value = job(json!({ "backoffLimit": 2 }));
     value["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
@@ -303,7 +303,7 @@ fn a_suspended_job_has_no_pods() {
 }
 
 #[test]
-fn every_index_has_its_pod() {
+fn indexed_job_runs_one_pod_per_index() {
     let mut world = world();
     world.put(indexed(3, json!({ "parallelism": 2 })));
     world.edit::<Job>("pi", |value| value["spec"]["parallelism"] = 2.into());
@@ -329,7 +329,7 @@ fn every_index_has_its_pod() {
 }
 
 #[test]
-fn an_index_is_given_up_by_its_own_limit() {
+fn index_fails_at_its_backoff_limit_per_index() {
     let mut world = world();
     world.put(indexed(2, json!({ "backoffLimitPerIndex": 1 })));
     world.settle();
@@ -357,7 +357,7 @@ fn an_index_is_given_up_by_its_own_limit() {
 }
 
 #[test]
-fn a_policy_says_which_failures_count() {
+fn pod_failure_policy_ignores_failures_or_fails_the_job() {
     let rule = |action: &str, code: i32| json!({ "action": action, "onExitCodes": { "operator": "In", "values": [code] } });
     let rules = json!({ "rules": [
         rule("Ignore", 3),
@@ -397,7 +397,7 @@ fn a_policy_says_which_failures_count() {
 }
 
 #[test]
-fn some_indexes_may_be_enough() {
+fn success_policy_completes_a_job_with_a_subset_of_indexes() {
     let mut world = world();
     let rules = json!({ "rules": [{ "succeededIndexes": "1-2", "succeededCount": 1 }] });
     world.put(indexed(3, json!({ "successPolicy": rules })));
@@ -417,7 +417,7 @@ fn some_indexes_may_be_enough() {
 
 /// A work queue: after the first success no new pods are created, and the others finish.
 #[test]
-fn without_a_number_the_first_success_counts() {
+fn job_without_completions_creates_no_pods_after_the_first_success() {
     let mut world = world();
     world.put(job(json!({ "parallelism": 2 })));
     world.settle();
@@ -431,7 +431,7 @@ fn without_a_number_the_first_success_counts() {
 
 /// A pod that is being deleted is replaced at once, or after it has ended, depending on the policy.
 #[test]
-fn a_pod_is_replaced_as_the_policy_says() {
+fn pod_replacement_policy_controls_when_a_deleted_pod_is_replaced() {
     let after_a_deletion = |policy: &str| {
         let mut world = world();
         world.put(job(json!({ "podReplacementPolicy": policy })));
@@ -461,7 +461,7 @@ fn a_pod_is_replaced_as_the_policy_says() {
 }
 
 #[test]
-fn a_finished_job_goes_when_its_time_is_over_and_its_pods_with_it() {
+fn finished_job_and_its_pods_are_deleted_after_the_ttl() {
     let mut world = world();
     world.put(job(json!({ "ttlSecondsAfterFinished": 30 })));
     world.settle();
@@ -477,7 +477,7 @@ fn a_finished_job_goes_when_its_time_is_over_and_its_pods_with_it() {
 
 /// Pods that no Job will count lose their finalizer: pods of a deleted Job, and orphaned pods.
 #[test]
-fn pods_outlive_no_job_that_they_wait_for() {
+fn pods_of_a_deleted_job_lose_the_tracking_finalizer() {
     let mut world = world();
     world.put(job(json!({})));
     world.settle();
@@ -488,7 +488,7 @@ fn pods_outlive_no_job_that_they_wait_for() {
 }
 
 #[test]
-fn fewer_at_a_time_is_no_failure() {
+fn lowering_parallelism_does_not_count_as_failure() {
     let mut world = world();
     world.put(job(json!({ "completions": 4, "parallelism": 3 })));
     world.settle();
@@ -502,7 +502,7 @@ fn fewer_at_a_time_is_no_failure() {
 
 /// A full quota causes one event, and the Job tries again.
 #[test]
-fn refused_pods_are_told_and_tried_again() {
+fn failed_pod_creation_emits_one_event_and_is_retried() {
     let mut world = world();
     world.put(json!({
         "apiVersion": "v1", "kind": "ResourceQuota",
@@ -529,7 +529,7 @@ fn done(world: &World) -> String {
 }
 
 #[test]
-fn a_commit_is_healthy_when_its_job_has_done_its_work() {
+fn commit_is_healthy_when_its_job_completes() {
     let mut world = world();
     world.commit('a', vec![job(json!({}))], None);
     world.settle();
@@ -558,7 +558,7 @@ fn a_job_that_fails_fails_its_commit() {
 /// A finished Job that was deleted after its time is not missed: it is not drift, its commit stays
 /// healthy, and the next commit does not run it again.
 #[test]
-fn what_is_done_is_not_done_again() {
+fn job_deleted_after_its_ttl_is_not_drift_and_is_not_rerun() {
     let mut world = world();
     let value = || job(json!({ "ttlSecondsAfterFinished": 5 }));
     world.commit('a', vec![value()], None);
@@ -607,7 +607,7 @@ fn a_commit_that_changes_a_job_runs_it_again() {
 
 /// Pods of a Job without a node are deleted at once.
 #[test]
-fn pods_without_a_node_go_at_once() {
+fn unscheduled_job_pod_is_deleted_immediately() {
     let mut world = World::new();
     world.put(job(json!({})));
     world.settle();

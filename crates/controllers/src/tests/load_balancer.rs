@@ -62,7 +62,7 @@ pub(super) fn world() -> World {
 }
 
 #[test]
-fn nodes_answer_and_each_port_has_one_service() {
+fn load_balancer_uses_node_addresses_with_one_service_per_port() {
     let mut world = world();
     world.put(service("web", 80, json!({})));
     world.settle();
@@ -150,7 +150,7 @@ fn a_pool_gives_each_service_an_address() {
 }
 
 #[test]
-fn a_service_that_keeps_to_the_node_leaves_others_out() {
+fn local_traffic_policy_publishes_only_nodes_with_ready_endpoints() {
     let mut world = world();
     world.put(service("web", 80, json!({ "externalTrafficPolicy": "Local" })));
     world.put(service("two", 81, json!({ "externalTrafficPolicy": "Local" })));
@@ -181,7 +181,7 @@ fn a_service_that_keeps_to_the_node_leaves_others_out() {
 
 /// The plan of a branch names the Services that would get no address.
 #[test]
-fn a_plan_tells_who_would_get_no_address() {
+fn plan_warns_of_services_that_would_get_no_address() {
     let mut world = world();
     world.put(service("web", 80, json!({})));
     world.settle();
@@ -220,7 +220,7 @@ fn a_plan_tells_who_would_get_no_address() {
 }
 
 #[test]
-fn an_older_service_cannot_ask_for_the_address_of_another() {
+fn older_service_cannot_take_the_address_of_another() {
     let mut world = world();
     world.pool = Pool::parse(&["192.0.2.10-192.0.2.12".to_owned()]).unwrap();
     world.work_queue = WorkQueue::default();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::world::{ROOT_CA, World, deployment, pod};
 
 #[test]
-fn built_in_namespaces_have_their_account() {
+fn built_in_namespaces_and_default_service_accounts_are_recreated() {
     let mut world = World::new();
     let names = |world: &World| -> Vec<String> {
         world.all::<Namespace>().iter().map(|(o, _)| o.key().name.to_string()).collect()
@@ -24,7 +24,7 @@ fn built_in_namespaces_have_their_account() {
 /// A namespace is deleted after all its objects, pods first, and no object is created in it
 /// meanwhile.
 #[test]
-fn a_namespace_is_emptied_before_it_goes() {
+fn namespace_is_deleted_after_its_contents_with_pods_first() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     world.put(json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "shop" } }));
@@ -48,7 +48,7 @@ fn a_namespace_is_emptied_before_it_goes() {
 }
 
 #[test]
-fn events_are_forgotten_after_an_hour() {
+fn events_expire_after_an_hour() {
     let mut world = World::new();
     world.put(pod("big", "1", json!({})));
     world.settle();
@@ -64,7 +64,7 @@ fn events_are_forgotten_after_an_hour() {
 /// A Namespace from Git starts as one from the API does, survives a change of its file, and is
 /// emptied when pruned.
 #[test]
-fn a_namespace_of_git_lives_and_goes_like_any_other() {
+fn namespace_from_git_keeps_its_finalizer_and_is_emptied_when_pruned() {
     let mut world = World::new();
     let shop = |team: &str| {
         json!({ "apiVersion": "v1", "kind": "Namespace",
@@ -88,7 +88,7 @@ fn a_namespace_of_git_lives_and_goes_like_any_other() {
 
 /// Every namespace has a ConfigMap with the API's root certificate; changes by users are undone.
 #[test]
-fn pods_of_every_namespace_know_the_api() {
+fn every_namespace_has_the_root_ca_config_map() {
     let mut world = World::new();
     let trusted = |world: &World| -> Vec<String> {
         let maps = world.all::<ConfigMap>().into_iter();
@@ -111,7 +111,7 @@ fn pods_of_every_namespace_know_the_api() {
 /// The namespace waits for its last objects, and its conditions name them; finalizers of other
 /// programs stay.
 #[test]
-fn a_namespace_says_what_it_waits_for() {
+fn terminating_namespace_conditions_list_remaining_content_and_finalizers() {
     let mut world = World::new();
     world.put(json!({
         "apiVersion": "v1", "kind": "Namespace",

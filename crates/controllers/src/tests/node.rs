@@ -37,7 +37,7 @@ fn ready_pods(world: &World) -> usize {
 
 /// A silent node gets taints, loses its pods after 300 seconds, and comes back.
 #[test]
-fn a_silent_node_loses_its_pods_in_time_and_comes_back() {
+fn unreachable_node_is_tainted_evicted_after_300_seconds_and_recovers() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
@@ -65,7 +65,7 @@ fn a_silent_node_loses_its_pods_in_time_and_comes_back() {
 
 /// A node that is back in time keeps its pods, ready again.
 #[test]
-fn a_short_silence_moves_nothing() {
+fn briefly_unreachable_node_keeps_its_pods() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
@@ -80,7 +80,7 @@ fn a_short_silence_moves_nothing() {
 /// The agent's report arrives before the leader notices the connection: the node counts as ready,
 /// and so do its pods.
 #[test]
-fn a_node_that_reports_again_is_believed() {
+fn status_report_makes_an_unreachable_node_ready_again() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
@@ -96,7 +96,7 @@ fn a_node_that_reports_again_is_believed() {
 /// A new leader has heard nobody yet. Must not happen: Services send traffic to the pods of a node
 /// that is long dead, each time that another server leads.
 #[test]
-fn a_silent_node_stays_silent_under_the_next_leader() {
+fn unreachable_node_stays_unknown_after_a_leader_change() {
     let mut world = world(&["a", "b", "c"]);
     world.put(deployment("web", 3, "web:1", json!({})));
     world.roll();
@@ -113,7 +113,7 @@ fn a_silent_node_stays_silent_under_the_next_leader() {
 /// When most nodes become silent at nearly the same time, the fault is elsewhere: no pods are
 /// evicted.
 #[test]
-fn most_nodes_silent_at_once_evicts_nothing() {
+fn no_pods_are_evicted_when_most_nodes_are_unreachable() {
     let mut world = world(&["a", "b", "c", "d", "e"]);
     world.put(deployment("web", 5, "web:1", json!({})));
     world.roll();
@@ -133,7 +133,7 @@ fn most_nodes_silent_at_once_evicts_nothing() {
 
 /// Pods are never evicted from the only node.
 #[test]
-fn the_only_node_keeps_its_pods() {
+fn pods_are_never_evicted_from_the_only_node() {
     let mut world = world(&["a"]);
     world.put(deployment("web", 1, "web:1", json!({})));
     world.roll();
@@ -147,7 +147,7 @@ fn the_only_node_keeps_its_pods() {
 /// When two of many nodes become silent at the same time, their pods are evicted one node after the
 /// other.
 #[test]
-fn nodes_are_emptied_one_after_the_other() {
+fn unreachable_nodes_are_tainted_no_execute_one_at_a_time() {
     let mut world = world(&["a", "b", "c", "d", "e"]);
     let tainted = |world: &World| {
         let execute = |n: &&str| world.taints(n).iter().any(|t| t.ends_with("NoExecute"));
@@ -162,7 +162,7 @@ fn nodes_are_emptied_one_after_the_other() {
 }
 
 #[test]
-fn a_cordoned_node_is_tainted_and_left_alone() {
+fn cordoned_node_is_tainted_and_gets_no_new_pods() {
     let mut world = world(&["a", "b"]);
     world.edit::<Node>("a", |node| node["spec"]["unschedulable"] = true.into());
     world.settle();
@@ -177,7 +177,7 @@ fn a_cordoned_node_is_tainted_and_left_alone() {
 
 /// A user's own taint stays, and evicts the pods that do not tolerate it at once.
 #[test]
-fn a_users_taint_evicts_what_does_not_tolerate_it() {
+fn no_execute_taint_evicts_pods_that_do_not_tolerate_it() {
     let mut world = world(&["a"]);
     world.put(pod("plain", "100m", json!({})));
     let toleration = json!({ "key": "maintenance", "operator": "Exists",
@@ -208,7 +208,7 @@ fn a_users_taint_evicts_what_does_not_tolerate_it() {
 
 /// The time of the configuration counts for new pods that say none, at every server.
 #[test]
-fn pods_stay_on_a_lost_node_as_long_as_the_configuration_says() {
+fn default_toleration_seconds_follow_the_lost_node_setting() {
     let seconds = |world: &World| {
         let pods = world.all::<Pod>();
         let spec = pods.iter().filter_map(|(_, pod)| pod.spec.as_ref());
@@ -243,7 +243,7 @@ fn pods_stay_on_a_lost_node_as_long_as_the_configuration_says() {
 }
 
 #[test]
-fn pods_go_with_their_node() {
+fn pods_of_a_deleted_node_are_replaced_on_other_nodes() {
     let mut world = world(&["a", "b"]);
     world.put(deployment("web", 2, "web:1", json!({})));
     world.roll();
@@ -260,7 +260,7 @@ fn pods_go_with_their_node() {
 
 /// `kubectl taint nodes --all node-role.kubernetes.io/master-` finds a taint to remove, once.
 #[test]
-fn a_node_with_a_server_begins_with_taints_that_keep_nobody_away() {
+fn server_node_starts_with_removable_prefer_no_schedule_taints() {
     let mut world = world(&["n1", "n2"]);
     world.edit::<Node>("n1", |node| {
         node["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();

@@ -70,7 +70,7 @@ fn a_wave_starts_when_the_one_before_is_healthy() {
 }
 
 #[test]
-fn an_update_waits_for_the_update_before_it_and_the_old_pods_serve() {
+fn update_waits_for_its_dependency_while_old_pods_keep_running() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     world.commit('a', vec![deployment("db", 1, "x:1", json!({})), after("web", "x:1", "db")], None);
@@ -87,7 +87,7 @@ fn an_update_waits_for_the_update_before_it_and_the_old_pods_serve() {
 /// A commit that was healthy once starts without waiting when the cluster goes back to it; a newer
 /// commit ends the waiting.
 #[test]
-fn what_was_healthy_before_does_not_wait() {
+fn newer_commit_without_the_dependency_stops_waiting() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     let good = || vec![deployment("db", 1, "x:1", json!({})), after("web", "x:1", "db")];
@@ -104,7 +104,7 @@ fn what_was_healthy_before_does_not_wait() {
 /// Another chain and workloads without dependencies start at once; the failing database holds up
 /// only the workloads that wait for it.
 #[test]
-fn who_depends_on_nothing_waits_for_nobody() {
+fn workload_without_dependencies_starts_immediately() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     let other = deployment("other", 1, "x", json!({}));
@@ -119,7 +119,7 @@ fn who_depends_on_nothing_waits_for_nobody() {
 
 /// A pod and a ReplicaSet of a commit wait like a Deployment.
 #[test]
-fn pods_and_replica_sets_wait_too() {
+fn sync_waves_apply_to_bare_pods_and_replica_sets() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     let one = [("argocd.argoproj.io/sync-wave", "1")];
@@ -152,7 +152,7 @@ fn a_stale_status_is_not_healthy() {
 }
 
 #[test]
-fn a_replaced_pod_and_a_scale_do_not_wait() {
+fn pod_replacement_and_scaling_do_not_wait_for_dependencies() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     world.commit('a', vec![deployment("db", 1, "x", json!({})), after("web", "x", "db")], None);
@@ -170,7 +170,7 @@ fn a_replaced_pod_and_a_scale_do_not_wait() {
 
 /// `kubectl wait --for=condition=Ready commit/…` and kstatus read these conditions.
 #[test]
-fn a_commit_says_how_it_stands() {
+fn commit_has_ready_reconciling_and_stalled_conditions() {
     let conditions = |commit: &Commit| {
         let all = commit.status.conditions.iter();
         all.map(|c| format!("{}={} {}", c.type_, c.status, c.reason)).collect::<Vec<_>>().join(", ")
@@ -193,7 +193,7 @@ fn a_commit_says_how_it_stands() {
 }
 
 #[test]
-fn a_wave_with_the_scope_of_its_namespace_delays_no_other_namespace() {
+fn namespace_scoped_wave_does_not_delay_other_namespaces() {
     let started_with = |scope: &str| {
         let mut world = World::new();
         world.node("a", "8", "8Gi");
@@ -212,7 +212,7 @@ fn a_wave_with_the_scope_of_its_namespace_delays_no_other_namespace() {
 
 /// Otherwise one namespace could keep every other from deleting an object.
 #[test]
-fn a_dependency_with_the_scope_of_its_namespace_may_be_missing_in_another() {
+fn namespace_scoped_dependency_in_another_namespace_may_be_missing() {
     let problems = |scope: &str, namespace: &str| {
         let other = format!("apps/namespaces/{namespace}/Deployment/db");
         let annotations = [("mainstay.io/depends-on", &*other), (kinds::ORDER_SCOPE, scope)];

@@ -64,7 +64,7 @@ fn why(world: &World) -> String {
 }
 
 #[test]
-fn a_group_starts_whole_or_not_at_all() {
+fn pod_group_is_scheduled_all_or_nothing() {
     let mut world = world();
     world.put(member("p1"));
     world.settle();
@@ -93,7 +93,7 @@ fn a_group_starts_whole_or_not_at_all() {
 
 /// Must not happen: a pod that replaces another pod waits for pods that have ended.
 #[test]
-fn a_group_that_runs_takes_one_pod_at_a_time() {
+fn running_pod_group_schedules_replacement_pods_individually() {
     let mut world = world();
     group(&mut world, 2);
     world.put(member("p1"));

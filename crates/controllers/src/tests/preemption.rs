@@ -16,7 +16,7 @@ fn nominated(world: &World, name: &str) -> Option<String> {
 }
 
 #[test]
-fn a_pod_of_higher_priority_takes_the_place_of_others() {
+fn higher_priority_pod_preempts_lower_priority_pods() {
     let mut world = World::new();
     world.node("a", "2", "4Gi");
     world.put(with_priority("low", "1", 0));
@@ -46,7 +46,7 @@ fn a_pod_of_higher_priority_takes_the_place_of_others() {
 
 /// The owner of an evicted pod creates a new one, which waits and evicts no other.
 #[test]
-fn evictions_come_to_an_end() {
+fn replacements_of_preempted_pods_do_not_preempt_again() {
     let mut world = World::new();
     for name in ["a", "b"] {
         world.node(name, "2", "4Gi");
@@ -76,7 +76,7 @@ fn evictions_come_to_an_end() {
 }
 
 #[test]
-fn a_pod_that_evicts_nobody_says_so() {
+fn preemption_policy_never_evicts_nothing_and_reports_why() {
     let mut world = World::new();
     world.node("a", "1", "4Gi");
     world.put(with_priority("low", "1", 0));
@@ -93,7 +93,7 @@ fn a_pod_that_evicts_nobody_says_so() {
 
 /// A pod stops waiting for room on a node that accepts no new pods any more.
 #[test]
-fn a_place_that_is_gone_is_given_up() {
+fn nominated_node_is_cleared_when_the_node_is_cordoned() {
     let mut world = World::new();
     world.node("a", "1", "4Gi");
     world.put(with_priority("low", "1", 0));

@@ -139,7 +139,7 @@ proptest! {
     /// Planning only the affected objects comes to an end, and a full pass then has no more
     /// commands. Agents that only get what changed have all that they need.
     #[test]
-    fn affected_keys_are_enough(steps in steps()) {
+    fn incremental_reconciliation_leaves_nothing_for_a_full_resync(steps in steps()) {
         let mut world = world();
         reachable_from_itself().into_iter().for_each(|object| world.put(object));
         let mut agents = NODES.map(Agent::of);
@@ -156,7 +156,7 @@ proptest! {
     /// In any rollout, in whatever order pods come up, there are never more pods than the surge
     /// allows, and no step of the controllers removes an available pod below the minimum.
     #[test]
-    fn a_rollout_keeps_its_promises(
+    fn rolling_update_respects_max_surge_and_max_unavailable(
         replicas in 1u8..9,
         surge in 0u8..60,
         unavailable in 0u8..60,
@@ -234,7 +234,7 @@ fn assert_within(world: &World, most: i32) {
 
 /// Two worlds with the same history are equal, names included.
 #[test]
-fn the_same_history_gives_the_same_state() {
+fn reconciliation_is_deterministic() {
     let run = || {
         let mut world = world();
         world.put(web(1, 5, "25%", "25%"));

@@ -30,7 +30,7 @@ fn check(world: &World, expect: &Expect) {
 
 /// Pods of controllers and deleted objects are counted too, not only admitted requests.
 #[test]
-fn a_quota_is_counted_again_when_something_changes() {
+fn resource_quota_usage_is_recalculated_when_objects_change() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     let hard = json!({

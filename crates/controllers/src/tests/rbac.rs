@@ -8,7 +8,7 @@ use serde_json::json;
 use super::world::World;
 
 #[test]
-fn built_in_roles_are_there_and_come_back() {
+fn built_in_roles_and_bindings_are_recreated() {
     let mut world = World::new();
     let names = |world: &World| -> Vec<String> {
         world.all::<ClusterRole>().iter().map(|(o, _)| o.key().name.to_string()).collect()
@@ -28,7 +28,7 @@ fn built_in_roles_are_there_and_come_back() {
 /// Must not happen: a Prometheus that may read mainstay's metrics, but not those with the names of
 /// Flux and Argo CD.
 #[test]
-fn who_watches_may_ask_for_every_name_of_a_metric() {
+fn monitoring_group_may_read_all_metrics_endpoints() {
     let world = World::new();
     let groups = ["system:monitoring".to_owned()];
     let watcher = Who { name: "prometheus", groups: &groups };
@@ -40,7 +40,7 @@ fn who_watches_may_ask_for_every_name_of_a_metric() {
 }
 
 #[test]
-fn what_people_add_stays_and_what_they_hold_is_left_alone() {
+fn built_in_role_keeps_added_rules_and_honors_autoupdate_false() {
     let mut world = World::new();
     let rules = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
     let role = |update: &str| {

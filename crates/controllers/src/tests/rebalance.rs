@@ -63,7 +63,7 @@ fn replicas_are_spread_over_nodes_that_joined_later() {
 
 /// Must not happen: rebalancing interrupts a service without an explicit request.
 #[test]
-fn the_only_pod_moves_when_that_is_said() {
+fn single_replica_pod_is_moved_only_on_explicit_request() {
     let mut world = lopsided(&[("db", 1), ("mail", 1), ("shop", 1), ("wiki", 1)], &["b"]);
     let stays = found(&world, false);
     assert!(!stays.is_empty());
@@ -74,7 +74,7 @@ fn the_only_pod_moves_when_that_is_said() {
 }
 
 #[test]
-fn budgets_are_kept_and_what_lacks_pods_stays() {
+fn rebalance_respects_pdbs_and_skips_degraded_workloads() {
     let mut world = lopsided(&[("web", 3), ("wiki", 2)], &["b"]);
     world.put(json!({
         "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",

@@ -48,7 +48,7 @@ fn pods(world: &World) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_new_default_rolls_out_no_deployment() {
+fn new_field_default_does_not_roll_out_a_deployment() {
     let mut world = world();
     let web = |image| deployment("web", 3, image, json!({}));
     world.put(web("web:1"));
@@ -70,7 +70,7 @@ fn a_new_default_rolls_out_no_deployment() {
 }
 
 #[test]
-fn a_new_default_makes_no_revision() {
+fn new_field_default_creates_no_controller_revision() {
     let of_kind = |kind: &str| {
         let mut value = deployment("db", 1, "db:1", json!({}));
         value["kind"] = kind.into();
@@ -99,7 +99,7 @@ fn a_new_default_makes_no_revision() {
 }
 
 #[test]
-fn a_new_default_runs_no_job_again() {
+fn new_field_default_does_not_rerun_a_job() {
     let mut world = world();
     let migrate = json!({
         "apiVersion": "batch/v1", "kind": "Job",

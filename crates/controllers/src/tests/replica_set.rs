@@ -30,7 +30,7 @@ fn world() -> World {
 
 /// A pod from a template has the defaults that Kubernetes' admission sets.
 #[test]
-fn new_pods_are_complete() {
+fn new_pods_get_a_generated_name_and_admission_defaults() {
     let mut world = world();
     world.put(replica_set("web", 1));
     world.settle();
@@ -67,7 +67,7 @@ fn failed_pods_are_replaced_and_terminating_ones_do_not_count() {
 
 /// A workload whose template names a full node would otherwise create pods without end.
 #[test]
-fn a_pod_that_its_node_refuses_is_replaced_after_a_while() {
+fn pod_rejected_by_its_node_is_replaced_after_a_delay() {
     let mut world = world();
     world.put(replica_set("web", 1));
     world.settle();
@@ -103,7 +103,7 @@ fn pods_are_adopted_and_released() {
 
 /// Pending pods are deleted before ready ones, and pods with a low deletion cost before others.
 #[test]
-fn the_pods_missed_least_go_first() {
+fn scale_down_deletes_pending_and_low_deletion_cost_pods_first() {
     let mut world = world();
     world.put(replica_set("web", 4));
     world.settle();
@@ -132,7 +132,7 @@ fn the_pods_missed_least_go_first() {
 /// A ReplicaSet is deleted with its Deployment, and its pods with it; an owner of an unknown kind
 /// is left alone.
 #[test]
-fn garbage_follows_its_owner() {
+fn replica_set_with_a_missing_owner_is_garbage_collected() {
     let mut world = world();
     let owner = |kind: &str, version: &str| json!([{ "apiVersion": version, "kind": kind, "name": "gone", "uid": "u", "controller": true }]);
     let mut set = replica_set("web", 1);
@@ -148,7 +148,7 @@ fn garbage_follows_its_owner() {
 
 /// Foreground: dependents are deleted first. Orphan: they stay without an owner.
 #[test]
-fn owners_wait_for_what_they_own_when_asked_to() {
+fn foreground_deletion_deletes_pods_and_orphan_deletion_keeps_them() {
     for (finalizer, pods_left) in [("foregroundDeletion", 0), ("orphan", 2)] {
         let mut world = world();
         world.put(replica_set("web", 2));
@@ -166,7 +166,7 @@ fn owners_wait_for_what_they_own_when_asked_to() {
 /// The namespace has room for two pods; the third is refused with Kubernetes' message, which the
 /// Deployment shows too.
 #[test]
-fn pods_that_a_quota_has_no_room_for_are_not_made_and_it_is_said() {
+fn exceeded_quota_blocks_pods_and_sets_the_replica_failure_condition() {
     let mut world = world();
     let quota = |pods: &str| {
         json!({
@@ -219,7 +219,7 @@ fn replica_sets_that_share_a_quota_fill_it_and_no_more() {
 
 /// Pods of controllers must satisfy the Pod Security level, limits and accounts of their namespace.
 #[test]
-fn pods_of_a_template_are_judged_as_those_that_users_make() {
+fn pods_created_by_controllers_go_through_admission() {
     let mut world = world();
     world.put(json!({
         "apiVersion": "v1", "kind": "Namespace",

@@ -31,7 +31,7 @@ fn counts(world: &World) -> (i32, Option<i32>, Option<i32>) {
 }
 
 #[test]
-fn it_has_as_many_pods_as_asked_for() {
+fn replication_controller_maintains_its_replica_count() {
     let mut world = world();
     world.put(controller(3));
     world.roll();
@@ -46,7 +46,7 @@ fn it_has_as_many_pods_as_asked_for() {
 /// A matching pod without an owner is adopted. A pod that no longer matches is released: it keeps
 /// running, and is replaced.
 #[test]
-fn it_adopts_and_releases_pods_by_their_labels() {
+fn replication_controller_adopts_and_releases_pods_by_label() {
     let mut world = world();
     world.put(pod("web", "100m", json!({})));
     world.settle();
@@ -67,7 +67,7 @@ fn it_adopts_and_releases_pods_by_their_labels() {
 
 /// The condition names pods that a quota refuses, and disappears when there is room.
 #[test]
-fn it_says_why_pods_are_refused() {
+fn exceeded_quota_sets_the_replica_failure_condition() {
     let mut world = world();
     let quota = |pods: &str| {
         json!({
@@ -92,7 +92,7 @@ fn it_says_why_pods_are_refused() {
 
 /// A commit is healthy when all its pods are available, and not before.
 #[test]
-fn a_commit_waits_for_its_pods() {
+fn commit_is_healthy_only_when_all_replicas_are_available() {
     let mut world = world();
     world.commit('a', vec![controller(2)], None);
     world.settle();

@@ -51,7 +51,7 @@ fn job() -> Value {
 }
 
 #[test]
-fn what_did_not_change_since_the_backup_stays() {
+fn restore_keeps_pods_that_did_not_change_since_the_backup() {
     let saved = cluster(vec![web(4, "x"), pod("alone", "1", json!({})), job()]);
     assert_eq!(saved.bound().len(), 6);
     let mut world = saved.resumed();
@@ -90,7 +90,7 @@ fn a_rollout_since_the_backup_is_not_repeated() {
 
 /// Must not happen: State counts a pod that nobody runs, and its successor is stopped for it.
 #[test]
-fn a_pod_that_was_replaced_since_the_backup_gives_way() {
+fn restore_adopts_the_replacement_of_a_pod_deleted_since_the_backup() {
     let saved = cluster(vec![web(4, "x"), pod("alone", "1", json!({})), job()]);
     let mut lost = saved.clone();
     let of_web = |(key, _): &(Key, String)| key.name.starts_with("web-");
@@ -159,7 +159,7 @@ fn put_source(world: &mut World, observed: Option<&str>) {
 
 /// Must not happen: a token that was used up lets another machine in.
 #[test]
-fn join_tokens_end_and_other_secrets_stay() {
+fn restore_drops_join_tokens_and_keeps_other_secrets() {
     let mut saved = cluster(vec![]);
     let token = Token::parse("abcdef.0123456789abcdef").unwrap();
     let until = saved.now.plus_seconds(60);
@@ -177,7 +177,7 @@ fn join_tokens_end_and_other_secrets_stay() {
 
 /// Must not happen: a node that answers late is deleted with its labels and taints.
 #[test]
-fn a_node_that_does_not_come_back_is_not_forgotten() {
+fn restore_does_not_delete_nodes_that_have_not_reconnected() {
     let saved = cluster(vec![web(2, "x")]);
     let mut world = saved.resumed();
     world.wait(181);

@@ -58,7 +58,7 @@ fn is_outvoted(world: &World, node: &str) -> bool {
 }
 
 #[test]
-fn a_node_is_outvoted_when_the_unheard_are_no_majority() {
+fn node_is_outvoted_only_when_unreachable_nodes_are_not_a_majority() {
     for (nodes, heard, expected) in [
         ("a", "a", false),
         ("ab", "b", true),
@@ -93,7 +93,7 @@ fn an_old_roster_stays_until_it_is_out_of_use_for_the_fencing_period() {
 
 /// The machine of a deleted node may still confirm for a node that has not heard of the deletion.
 #[test]
-fn a_deleted_node_counts_until_the_others_know() {
+fn deleted_node_stays_in_the_roster_until_the_others_see_the_deletion() {
     let mut world = world("abc");
     world.delete::<Node>("", "b");
     world.settle();

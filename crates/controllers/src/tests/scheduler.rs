@@ -10,7 +10,7 @@ fn node_of(world: &World, name: &str) -> Option<String> {
 }
 
 #[test]
-fn pods_are_bound_and_told_so() {
+fn bound_pod_gets_the_scheduled_event_and_condition() {
     let mut world = World::new();
     world.node("a", "2", "4Gi");
     world.put(pod("one", "1", json!({})));
@@ -23,7 +23,7 @@ fn pods_are_bound_and_told_so() {
 
 /// A pod without room has one event with the reason, and gets a node as soon as there is room.
 #[test]
-fn a_pod_waits_with_a_reason_until_there_is_room() {
+fn unschedulable_pod_reports_why_and_is_bound_when_capacity_frees_up() {
     let mut world = World::new();
     world.node("a", "2", "4Gi");
     world.node("b", "1", "4Gi");
@@ -50,7 +50,7 @@ fn a_pod_waits_with_a_reason_until_there_is_room() {
 /// Pods that are placed in one pass count for each other: they are spread, and never exceed the
 /// nodes' room.
 #[test]
-fn one_pass_counts_its_own_placements() {
+fn scheduling_pass_accounts_for_its_own_placements() {
     let mut world = World::new();
     for name in ["a", "b", "c"] {
         world.node(name, "2", "4Gi");
@@ -91,7 +91,7 @@ fn gates_and_other_schedulers_are_respected() {
 
 /// A pod with affinity to another is tried again when the other pod has its node.
 #[test]
-fn a_pod_waits_for_those_it_must_be_with() {
+fn pod_with_affinity_is_scheduled_once_the_matching_pod_is() {
     let mut world = World::new();
     ["a", "b", "c"].iter().for_each(|name| world.node(name, "2", "4Gi"));
     let near = json!({ "podAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [{
@@ -112,7 +112,7 @@ fn a_pod_waits_for_those_it_must_be_with() {
 /// Extended resources that a user writes into a node's status are available to pods, and stay when
 /// the agent reports.
 #[test]
-fn extended_resources_are_given_out() {
+fn extended_resources_are_allocated_and_survive_node_reports() {
     let mut world = World::new();
     world.node("a", "2", "4Gi");
     let asks = json!({ "limits": { "example.com/dongle": "2" } });

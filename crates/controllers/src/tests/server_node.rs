@@ -61,7 +61,7 @@ fn everywhere() -> Value {
 /// Must not happen: a pod waits for ever on a machine without an agent, even if the machine's
 /// taints were removed and the pod tolerates everything.
 #[test]
-fn a_server_alone_is_a_node_without_pods() {
+fn server_without_an_agent_is_a_node_that_runs_no_pods() {
     let mut world = World::new();
     world.server("s1");
     let hard = ["control-plane", "master"];
@@ -104,7 +104,7 @@ fn a_server_with_an_agent_is_one_node() {
 
 /// The node of a removed server is deleted; if an agent runs there, the node only loses the role.
 #[test]
-fn former_servers_leave_the_nodes() {
+fn removed_server_loses_its_node_or_its_control_plane_role() {
     let mut world = World::new();
     world.server("s1");
     assert_eq!(hide_former(world.view(), &[SERVER]), []);
@@ -120,7 +120,7 @@ fn former_servers_leave_the_nodes() {
 
 /// Many machines are called `debian`: a server does not take the node of another machine.
 #[test]
-fn a_server_leaves_another_machine_its_name() {
+fn server_does_not_take_the_node_name_of_another_machine() {
     let mut world = World::new();
     world.done(show(world.view(), SERVER, &machine("debian", "a"), &[SERVER], world.now).unwrap());
     let taken = show(world.view(), 8, &machine("debian", "b"), &[8], world.now).unwrap_err();
@@ -133,7 +133,7 @@ fn a_server_leaves_another_machine_its_name() {
 /// Servers are heard through the log. The node of a server that is silent for too long is not
 /// ready.
 #[test]
-fn a_silent_server_is_not_ready() {
+fn unreachable_server_node_is_not_ready() {
     let mut world = World::new();
     world.server("s1");
     let status = |world: &World| {
@@ -175,7 +175,7 @@ impl World {
 
 /// The pods of `kube-system` that tutorials expect exist, and are ready only if their part answers.
 #[test]
-fn the_parts_of_mainstay_are_pods() {
+fn system_components_are_shown_as_pods_in_kube_system() {
     let mut world = World::new();
     world.server("s1");
     world.agent("n1");
@@ -205,7 +205,7 @@ fn the_parts_of_mainstay_are_pods() {
 /// Must not happen: the pod of a part takes room from other pods, counts in a quota, or reaches an
 /// agent, which would look for its image.
 #[test]
-fn the_parts_of_mainstay_are_nobodys_workload() {
+fn system_component_pods_use_no_quota_and_are_not_sent_to_agents() {
     let mut world = World::new();
     world.agent("n1");
     world.put(json!({
@@ -225,7 +225,7 @@ fn the_parts_of_mainstay_are_nobodys_workload() {
 /// A static pod of `kube-system` is a workload of its node: the pods of mainstay's parts neither
 /// replace its mirror, nor does its node remove them.
 #[test]
-fn static_pods_live_beside_the_parts_of_mainstay() {
+fn static_pods_coexist_with_system_component_pods() {
     let mut world = World::new();
     world.agent("n1");
     world.mirror(&[]);
@@ -255,6 +255,6 @@ fn static_pods_live_beside_the_parts_of_mainstay() {
 }
 
 #[test]
-fn each_part_has_one_name() {
+fn system_component_names_match_the_list_in_kinds() {
     assert!(PARTS.iter().map(|part| part.name).eq(kinds::PARTS));
 }

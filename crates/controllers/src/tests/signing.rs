@@ -74,7 +74,7 @@ fn outcome(signer: &str, body: &str, usages: &[&str], decided: &str) -> String {
 }
 
 #[test]
-fn each_signer_signs_what_it_is_for() {
+fn each_signer_signs_only_approved_csrs_that_meet_its_rules() {
     let client = ["client auth"];
     let serving = ["digital signature", "server auth"];
     let lines = [
@@ -105,7 +105,7 @@ fn each_signer_signs_what_it_is_for() {
 }
 
 #[test]
-fn what_was_answered_is_not_answered_again_and_goes_after_an_hour() {
+fn csr_is_processed_once_and_garbage_collected_later() {
     let mut world = World::new();
     ask(&mut world, "signed", CLIENT, JANE, &["client auth"], "Approved");
     ask(&mut world, "failed", NODE_CLIENT, JANE, &["client auth"], "Approved");
@@ -142,7 +142,7 @@ fn what_was_answered_is_not_answered_again_and_goes_after_an_hour() {
 }
 
 #[test]
-fn requests_for_pods_are_deleted_after_a_quarter_of_an_hour() {
+fn pod_certificate_requests_are_deleted_after_15_minutes() {
     let mut world = World::new();
     world.put(json!({
         "apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest",

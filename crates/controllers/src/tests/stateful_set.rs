@@ -92,7 +92,7 @@ fn roll(world: &mut World) {
 }
 
 #[test]
-fn pods_start_one_after_the_other_and_go_the_other_way() {
+fn pods_start_in_order_and_terminate_in_reverse_order() {
     let mut world = world();
     world.put(set(3, "db:1", json!({})));
     for n in 0..3 {
@@ -117,7 +117,7 @@ fn pods_start_one_after_the_other_and_go_the_other_way() {
 
 /// What must not happen: scaling down takes the last good copy while others do not work.
 #[test]
-fn scaling_down_waits_while_several_pods_do_not_work() {
+fn scale_down_waits_while_several_pods_are_unready() {
     let mut world = world();
     world.put(set(3, "db:1", json!({})));
     roll(&mut world);
@@ -132,7 +132,7 @@ fn scaling_down_waits_while_several_pods_do_not_work() {
 
 /// Each pod has its own labels, its own host name, and the domain of its Service.
 #[test]
-fn a_pod_has_names_of_its_own() {
+fn pod_gets_its_ordinal_hostname_subdomain_and_labels() {
     let mut world = world();
     let numbers = json!({ "podManagementPolicy": "Parallel", "ordinals": { "start": 5 } });
     world.put(set(2, "db:1", numbers));
@@ -150,7 +150,7 @@ fn a_pod_has_names_of_its_own() {
 
 /// An update starts with the highest number, and leaves the numbers below the partition.
 #[test]
-fn an_update_goes_from_the_top_down_to_the_partition() {
+fn rolling_update_goes_from_the_highest_ordinal_down_to_the_partition() {
     let mut world = world();
     let partition = |n: i32| json!({ "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": { "partition": n } } });
     world.put(set(3, "db:1", json!({})));
@@ -173,7 +173,7 @@ fn an_update_goes_from_the_top_down_to_the_partition() {
 /// A pod that does not come up stops the update. With a corrected template the update continues,
 /// while in Kubernetes a person has to delete the pod first.
 #[test]
-fn an_update_that_is_stuck_goes_on_when_the_template_is_mended() {
+fn stuck_update_resumes_when_the_template_is_fixed() {
     for policy in ["OrderedReady", "Parallel"] {
         let policy = json!({ "podManagementPolicy": policy });
         let mut world = world();
@@ -196,7 +196,7 @@ fn an_update_that_is_stuck_goes_on_when_the_template_is_mended() {
 }
 
 #[test]
-fn on_delete_and_more_than_one_at_once() {
+fn update_honors_on_delete_and_max_unavailable() {
     let mut world = world();
     world.put(set(2, "db:1", json!({ "updateStrategy": { "type": "OnDelete" } })));
     roll(&mut world);
@@ -216,7 +216,7 @@ fn on_delete_and_more_than_one_at_once() {
 
 /// The next pod of a number is created only after the last one has ended completely.
 #[test]
-fn there_is_never_a_second_pod_of_a_number() {
+fn at_most_one_pod_exists_per_ordinal() {
     let mut world = world();
     world.put(set(1, "db:1", json!({})));
     roll(&mut world);
@@ -232,7 +232,7 @@ fn there_is_never_a_second_pod_of_a_number() {
 }
 
 #[test]
-fn a_pod_that_its_node_refuses_is_replaced_after_a_while() {
+fn pod_rejected_by_its_node_is_replaced_after_a_delay() {
     let mut world = world();
     world.put(set(1, "db:1", json!({})));
     world.settle();
@@ -249,7 +249,7 @@ fn a_pod_that_its_node_refuses_is_replaced_after_a_while() {
 /// The pods of a silent node are given up after six minutes; by then its agent has stopped them. A
 /// pod with a shorter toleration is evicted earlier, but its replacement waits for that time too.
 #[test]
-fn a_pod_of_a_silent_node_is_replaced_when_the_node_has_stopped_it() {
+fn pod_on_an_unreachable_node_is_replaced_only_after_fencing() {
     let mut world = world();
     let mut one = set(1, "db:1", json!({}));
     one["spec"]["template"]["spec"]["tolerations"] = json!([{
@@ -281,7 +281,7 @@ fn a_pod_of_a_silent_node_is_replaced_when_the_node_has_stopped_it() {
 }
 
 #[test]
-fn claims_are_made_once_and_stay() {
+fn pvcs_are_created_per_pod_and_retained_by_default() {
     let mut world = world();
     world.put(with_claims(2, json!({})));
     roll(&mut world);
@@ -297,7 +297,7 @@ fn claims_are_made_once_and_stay() {
 }
 
 #[test]
-fn claims_go_with_their_number_or_their_set_when_asked_to() {
+fn pvc_retention_policy_deletes_pvcs_on_scale_down_and_deletion() {
     let mut world = world();
     world.put(with_claims(3, json!({ "whenScaled": "Delete", "whenDeleted": "Delete" })));
     roll(&mut world);
@@ -324,7 +324,7 @@ fn autoscaler(replicas_max: i32) -> Value {
 }
 
 #[test]
-fn an_autoscaler_deletes_no_claim() {
+fn scale_down_by_an_hpa_deletes_no_pvc() {
     let mut world = world();
     world.put(with_claims(3, json!({ "whenScaled": "Delete" })));
     world.put(autoscaler(2));
@@ -345,7 +345,7 @@ fn an_autoscaler_deletes_no_claim() {
 }
 
 #[test]
-fn a_write_that_removes_an_autoscaler_deletes_no_claim() {
+fn removing_an_hpa_is_refused_if_it_would_delete_pvcs() {
     let mut world = world();
     let scaler = autoscaler(3).to_string();
     let commit = |world: &World, digit: char, replicas: i32, scaler: &str| {
@@ -367,7 +367,7 @@ fn a_write_that_removes_an_autoscaler_deletes_no_claim() {
 
 /// Git may still win over such a commit, and the pods would return without their data.
 #[test]
-fn a_commit_that_is_not_pushed_deletes_no_claim() {
+fn unpushed_commit_deletes_no_pvc() {
     let mut world = world();
     let commit = |world: &World, digit: char, replicas: i32| {
         let text = with_claims(replicas, json!({ "whenScaled": "Delete" })).to_string();
@@ -395,7 +395,7 @@ fn a_commit_that_is_not_pushed_deletes_no_claim() {
 
 /// Who commits a smaller number is asked before data are deleted, as for a claim of its own.
 #[test]
-fn a_commit_that_scales_data_away_needs_an_approval() {
+fn scale_down_commit_that_deletes_pvcs_needs_approval() {
     let mut world = world();
     let with = |replicas: i32, policy: &str| {
         let mut set = with_claims(replicas, json!({ "whenScaled": policy }));
@@ -425,7 +425,7 @@ fn a_commit_that_scales_data_away_needs_an_approval() {
 /// Another pod has the name already: an event reports that, and the pod is created when the name is
 /// free.
 #[test]
-fn a_name_that_is_taken_is_waited_for() {
+fn pod_creation_waits_while_its_name_is_taken() {
     let mut world = world();
     world.put(pod("db-0", "100m", json!({})));
     world.put(set(1, "db:1", json!({})));
@@ -461,7 +461,7 @@ proptest! {
     /// In whatever order pods come up, no step of the controllers leaves fewer available pods than
     /// allowed, there are never more pods than requested, and in the end all have the new version.
     #[test]
-    fn a_rollout_keeps_its_promises(
+    fn rolling_update_respects_max_unavailable_and_replica_count(
         replicas in 1i32..6,
         most in 1i32..4,
         parallel in any::<bool>(),

@@ -47,7 +47,7 @@ fn shown(world: &World) -> Vec<(String, String)> {
 }
 
 #[test]
-fn mirrors_follow_the_files_of_the_node() {
+fn mirror_pods_track_the_static_pods_reported_by_the_node() {
     let mut world = world();
     let one = |hash: &str| reported("web-a", hash, json!({}));
     assert!(report(&mut world, &[one("1")]));
@@ -61,7 +61,7 @@ fn mirrors_follow_the_files_of_the_node() {
 
 /// An attacker who controls a node must not get a Secret through a pod that the node reports.
 #[test]
-fn a_node_shows_only_pods_of_its_own_that_use_nothing() {
+fn mirror_pods_for_other_nodes_or_with_secrets_or_pvcs_are_rejected() {
     let mut world = world();
     let secret = json!({"volumes": [{"name": "v", "secret": {"secretName": "s"}}]});
     let claim = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "s"}}]});

@@ -83,7 +83,7 @@ fn gone<T: k8s_openapi::Resource>(world: &World, namespace: &str, name: &str) ->
 }
 
 #[test]
-fn a_claim_gets_a_folder_where_its_first_pod_runs() {
+fn pvc_is_provisioned_on_the_node_of_its_first_consumer() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.node("b", "4", "8Gi");
@@ -115,7 +115,7 @@ fn a_claim_gets_a_folder_where_its_first_pod_runs() {
 /// A folder can fill its disk unless the file system holds it to a size, and the claim says which
 /// of the two it is.
 #[test]
-fn a_claim_says_when_its_size_is_not_held() {
+fn pvc_condition_reports_when_its_size_is_not_enforced() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.put(claim("data", json!({})));
@@ -152,7 +152,7 @@ fn a_claim_says_when_its_size_is_not_held() {
 }
 
 #[test]
-fn pods_that_come_together_share_the_node_of_their_claim() {
+fn pods_created_together_are_scheduled_to_the_node_of_their_shared_pvc() {
     let mut world = World::new();
     for node in ["a", "b", "c"] {
         world.node(node, "4", "8Gi");
@@ -168,7 +168,7 @@ fn pods_that_come_together_share_the_node_of_their_claim() {
 }
 
 #[test]
-fn data_goes_with_its_claim_and_no_earlier() {
+fn volume_data_is_removed_only_after_its_pvc_and_pods_are_gone() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.put(claim("data", json!({})));
@@ -200,7 +200,7 @@ fn data_goes_with_its_claim_and_no_earlier() {
 }
 
 #[test]
-fn a_class_that_retains_keeps_the_volume_released() {
+fn retain_reclaim_policy_leaves_the_pv_released() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.put(json!({
@@ -221,7 +221,7 @@ fn a_class_that_retains_keeps_the_volume_released() {
 }
 
 #[test]
-fn volumes_made_by_hand_go_to_the_claim_they_fit() {
+fn static_pvs_bind_to_the_best_fitting_pvc() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.put(volume("large", "10Gi", json!({})));
@@ -248,7 +248,7 @@ fn volumes_made_by_hand_go_to_the_claim_they_fit() {
 }
 
 #[test]
-fn a_pod_waits_with_the_reason_of_its_claim() {
+fn pending_pod_reports_why_its_pvc_is_unbound() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.put(user("one", "data"));
@@ -283,7 +283,7 @@ fn a_pod_waits_with_the_reason_of_its_claim() {
 }
 
 #[test]
-fn what_an_earlier_cluster_left_on_a_node_is_found_again() {
+fn pvc_binds_to_data_left_on_a_node_by_a_previous_cluster() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.node("b", "4", "8Gi");
@@ -301,7 +301,7 @@ fn what_an_earlier_cluster_left_on_a_node_is_found_again() {
 }
 
 #[test]
-fn a_commit_keeps_what_the_cluster_chose_and_may_ask_for_more() {
+fn commit_can_expand_a_pvc_and_keeps_its_binding() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.commit('a', vec![claim("data", json!({})), user("one", "data")], None);
@@ -317,7 +317,7 @@ fn a_commit_keeps_what_the_cluster_chose_and_may_ask_for_more() {
 }
 
 #[test]
-fn a_volume_for_one_pod_comes_and_goes_with_it() {
+fn ephemeral_volume_is_created_and_deleted_with_its_pod() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     let template = json!({ "spec": claim("x", json!({}))["spec"] });
@@ -333,7 +333,7 @@ fn a_volume_for_one_pod_comes_and_goes_with_it() {
 }
 
 #[test]
-fn one_pod_alone_has_a_claim_that_says_so() {
+fn read_write_once_pod_pvc_is_used_by_only_one_pod() {
     let mut world = World::new();
     world.node("a", "4", "8Gi");
     world.put(claim("data", json!({ "accessModes": ["ReadWriteOncePod"] })));
@@ -345,7 +345,7 @@ fn one_pod_alone_has_a_claim_that_says_so() {
 }
 
 #[test]
-fn the_default_class_is_there_and_may_be_another() {
+fn default_storage_class_can_be_overridden_and_local_is_recreated() {
     let mut world = World::new();
     world.wait(10);
     world.put(json!({

@@ -57,7 +57,7 @@ fn judge(status: PodStatus, seconds: i64, pulls: usize) -> String {
 }
 
 #[test]
-fn a_version_is_given_up_after_so_many_tries_and_not_before() {
+fn stuck_rollout_fails_at_the_restart_pull_or_time_limit() {
     let crash = |n| waiting("CrashLoopBackOff", n);
     let pull = || waiting("ImagePullBackOff", 0);
     let config = || waiting("CreateContainerConfigError", 0);
@@ -81,7 +81,7 @@ fn a_version_is_given_up_after_so_many_tries_and_not_before() {
 
 /// A commit that was healthy does not fail because a pod of it crashes later.
 #[test]
-fn what_ran_before_is_not_given_up() {
+fn later_crash_loop_does_not_fail_a_healthy_or_unrelated_commit() {
     let mut world = World::new();
     world.node("a", "8", "8Gi");
     world.commit('a', vec![deployment("web", 1, "web:1", json!({}))], None);

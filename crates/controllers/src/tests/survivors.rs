@@ -73,7 +73,7 @@ fn alone() -> Value {
 /// Each survivor of a StatefulSet keeps its number, each one of a DaemonSet its node, and none
 /// waits for the pod before it.
 #[test]
-fn pods_of_sets_go_on_under_their_numbers_and_on_their_nodes() {
+fn surviving_stateful_set_and_daemon_set_pods_keep_ordinal_and_node() {
     let sets = || vec![set("StatefulSet", "db"), set("DaemonSet", "log")];
     let old = old(sets());
     assert_eq!(bound(&old).len(), 5);
@@ -88,7 +88,7 @@ fn pods_of_sets_go_on_under_their_numbers_and_on_their_nodes() {
 }
 
 #[test]
-fn what_runs_takes_the_place_of_what_waits() {
+fn surviving_pods_are_adopted_in_place_of_pending_pods() {
     let old = old(vec![web(3, "x"), alone()]);
     let mut world = nodes(World::new());
     for node in ["a", "b"] {
@@ -131,7 +131,7 @@ fn check(now: Vec<Value>, change: impl Fn(&mut Survivor), kept: usize, why: &str
 }
 
 #[test]
-fn what_is_something_else_by_now_finds_no_place() {
+fn surviving_pod_that_no_longer_matches_is_not_adopted() {
     let both = || vec![web(4, "x"), alone()];
     let nothing = |_: &mut Survivor| {};
     let on_a = running(&old(both()), "a").len();
@@ -180,7 +180,7 @@ fn what_is_something_else_by_now_finds_no_place() {
 }
 
 #[test]
-fn what_runs_does_not_wait_for_its_turn() {
+fn surviving_pods_are_adopted_without_waiting_for_their_sync_wave() {
     let late = |mut value: Value| {
         value["metadata"]["annotations"]["mainstay.io/wave"] = "1".into();
         value
@@ -212,7 +212,7 @@ fn range(world: &World, node: &str) -> String {
 }
 
 #[test]
-fn nothing_is_given_to_a_node_while_others_are_awaited() {
+fn scheduling_waits_for_nodes_of_the_previous_cluster_to_rejoin() {
     let mut world = World::new();
     recalled(&mut world, &[("b", "10.244.0.0/24"), ("c", "10.244.7.0/24"), ("d", "nonsense")]);
     world.node("a", "8", "8Gi");
@@ -239,7 +239,7 @@ fn nothing_is_given_to_a_node_while_others_are_awaited() {
 
 /// A node that the earlier cluster had lost may still run a pod that may exist only once.
 #[test]
-fn what_may_exist_once_waits_for_lost_nodes_too() {
+fn stateful_set_pods_also_wait_for_lost_nodes_of_the_previous_cluster() {
     let mut world = World::new();
     recalled(&mut world, &[("lost", "10.244.0.0/24")]);
     world.node("a", "8", "8Gi");
@@ -292,7 +292,7 @@ pub(super) fn next(world: &mut World, home: &mut NodeRejoin, rested: &SettledVie
 /// Must not happen: an agent gets an empty assignment before the decision on its pods, or gets no
 /// assignment at all.
 #[test]
-fn an_agent_is_told_once_all_is_decided() {
+fn rejoining_agent_gets_its_assignment_only_after_adoption_is_decided() {
     let old = old(vec![web(4, "x")]);
     let mut world = nodes(World::new());
     let nobody = SettledView::default();

@@ -149,7 +149,7 @@ fn filled(world: &mut World, digit: char, units: &[(&str, usize)]) {
 }
 
 #[test]
-fn folders_with_manifests_are_units_but_for_those_others_are_built_on() {
+fn directories_with_manifests_are_units_except_kustomize_bases() {
     let check = |folders: &[(&str, Option<&str>, bool)], units: &[&str]| {
         let all =
             folders.iter().map(|(n, base, built)| ((*n).to_owned(), folder(n, *base, *built)));
@@ -170,7 +170,7 @@ fn folders_with_manifests_are_units_but_for_those_others_are_built_on() {
 }
 
 #[test]
-fn units_follow_their_source() {
+fn units_inherit_the_spec_of_their_source() {
     let mut world =
         world(json!({ "namespaces": ["team"], "deadlineSeconds": 60, "dependsOn": [] }));
     assert_eq!(look(&mut world, &tip('b', &["a", "b"])), "");
@@ -214,7 +214,7 @@ fn units_follow_their_source() {
 }
 
 #[test]
-fn what_can_be_no_unit_is_told() {
+fn files_and_directories_that_cannot_be_units_are_reported() {
     let mut world = world(json!({}));
     let other = json!({ "apiVersion": "mainstay.io/v1", "kind": "GitSource",
                         "metadata": { "name": "team-b" }, "spec": { "url": URL } });
@@ -280,7 +280,7 @@ fn check_prune(more: Value, trailer: Option<&str>, stay: &[&str], left: &[&str],
 }
 
 #[test]
-fn folders_that_go_take_what_their_units_hold_as_the_guard_lets_them() {
+fn removing_a_directory_prunes_its_unit_subject_to_the_prune_guard() {
     let all = ["team-a", "team-b", "team-c"];
     check_prune(json!({}), None, &["a", "b"], &all[..2], expect![""]);
     check_prune(
@@ -326,7 +326,7 @@ fn folders_that_go_take_what_their_units_hold_as_the_guard_lets_them() {
 
 /// Must not happen: a folder that is deleted during a freeze takes its objects with it.
 #[test]
-fn a_freeze_of_the_source_keeps_its_units_as_they_are() {
+fn freeze_of_a_source_blocks_changes_and_deletion_of_its_units() {
     let mut world = world(json!({}));
     filled(&mut world, 'b', &[("a", 1), ("b", 1)]);
     let until = world.now.plus_seconds(60);
@@ -371,7 +371,7 @@ fn candidate_of_main(world: &World, objects: &[Value]) -> Candidate {
 
 /// Must not happen: an object is deleted and created again because its file moved.
 #[test]
-fn what_moves_from_unit_to_unit_is_the_same_object() {
+fn object_moved_between_units_is_not_recreated() {
     let mut world = world(json!({}));
     filled(&mut world, 'b', &[("a", 2), ("b", 1), ("c", 1)]);
     let uid = |world: &World, name: &str| world.view().object(&key(name)).unwrap().uid().to_owned();
@@ -458,7 +458,7 @@ fn a_source_is_ready_when_its_units_are() {
 }
 
 #[test]
-fn others_wait_for_all_units_or_for_one() {
+fn depends_on_can_name_a_whole_source_or_a_single_unit() {
     let mut world = World::new();
     let by_unit = json!({ "url": URL, "path": "apps", "atomic": "unit" });
     let other = |name: &str, on: &str| {
@@ -496,7 +496,7 @@ fn others_wait_for_all_units_or_for_one() {
 /// Must not happen: two sources wait for each other for ever because one of them depends on a unit
 /// of the other.
 #[test]
-fn an_order_that_names_a_unit_is_checked_where_it_is_said() {
+fn depends_on_naming_a_unit_is_checked_for_missing_sources_and_cycles() {
     let mut world = World::new();
     let check = |world: &World, team: &str, other: &str, expect: Expect| {
         let text_of = |name: &str, more: &str| {
@@ -540,7 +540,7 @@ fn an_order_that_names_a_unit_is_checked_where_it_is_said() {
 }
 
 #[test]
-fn a_unit_that_is_deleted_lets_go_of_what_it_held() {
+fn deleting_a_unit_orphans_its_objects() {
     let mut world = world(json!({}));
     filled(&mut world, 'b', &[("a", 1)]);
     let unit = Key::of::<GitSource>("", "team-a");

@@ -11,7 +11,7 @@ use crate::{WorkQueue, work_queue::ROUND_COMMANDS_MAX};
 
 /// The agenda of a new leader plans every object once, then only those that changed or are due.
 #[test]
-fn a_round_costs_what_changed() {
+fn round_reconciles_only_changed_or_requeued_objects() {
     let (last_heard, unheard, timing) = (BTreeMap::new(), BTreeSet::new(), Timing::default());
     let (survivors, pool) = (Survivors::default(), Pool::default());
     let witnesses = controller_core::Witnesses::default();
@@ -56,7 +56,7 @@ fn a_round_costs_what_changed() {
 /// Must not happen: a large commit is planned in one round, so that all of its commands are in
 /// memory at once and the history forgets changes that the next round needs.
 #[test]
-fn a_large_commit_is_decided_in_rounds() {
+fn large_commit_is_reconciled_in_bounded_rounds() {
     const WORKLOADS: usize = ROUND_COMMANDS_MAX + 100;
     let mut world = World::new();
     for n in 0..WORKLOADS {

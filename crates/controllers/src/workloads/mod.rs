@@ -21,4 +21,3 @@ pub(super) mod replica_set;
 pub(super) mod revisions;
 pub(super) mod stateful_set;
 mod storage_quota;
-

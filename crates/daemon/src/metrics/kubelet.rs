@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_and_networks_are_told_as_cadvisor_tells_them() {
+    fn container_and_network_metrics_match_the_cadvisor_format() {
         let name = model::NodeName::new("n1");
         let node = agent_core::NodeFacts {
             name,
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_are_the_sum_of_their_containers() {
+    fn pod_usage_is_the_sum_of_container_usage() {
         let look = Look { usage: vec![usage("a"), usage("b")], ..Look::default() };
         let samples = resource(Counts::default(), &look);
         complete(&samples, RESOURCE);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_are_counted_by_purpose_and_result() {
+    fn probe_metrics_are_labeled_by_type_and_result() {
         let of = usage("web").of;
         let samples = probes(&[(of, "Readiness", "failed", 3)]);
         complete(&samples, PROBES);
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kubelets_page_has_the_agents_own_metrics_too() {
+    fn kubelet_metrics_endpoint_includes_agent_metrics() {
         let text = text(&kubelet("n1", &Look::default()));
         for line in ["kubelet_node_name{node=\"n1\"} 1", "mainstay_agent_docker_up 0"] {
             assert!(text.lines().any(|found| found == line), "{line} in\n{text}");

@@ -17,7 +17,7 @@ fn tag(world: &World, name: &str) {
 
 /// A fetched base stays the same after its tag is moved, or its repository deleted.
 #[test]
-fn a_base_stays_what_it_was_first() {
+fn fetched_base_stays_pinned_when_its_tag_moves() {
     let world = World::new();
     let first = world.commit(&[("web/a.yaml", "first")], "first");
     tag(&world, NAME);
@@ -52,7 +52,7 @@ fn a_base_stays_what_it_was_first() {
 
 /// A base is fetched over the network without its history, also by a commit id alone.
 #[test]
-fn a_commit_is_brought_by_its_id() {
+fn base_is_fetched_shallowly_by_commit_id_or_tag() {
     let world = World::new();
     let old = world.commit(&[("a.yaml", "old")], "old");
     world.commit(&[("a.yaml", "new")], "new");
@@ -70,7 +70,7 @@ fn a_commit_is_brought_by_its_id() {
 }
 
 #[test]
-fn what_moves_is_refused_with_what_to_write() {
+fn branch_ref_is_rejected_with_a_hint_to_pin_the_commit() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a")], "a");
     let (url, bases) = (world.url(), world.mirror("mirror").bases(true));
@@ -89,7 +89,7 @@ fn what_moves_is_refused_with_what_to_write() {
 /// makes the server read its folders or use an unencrypted connection. This test contacts no other
 /// host.
 #[test]
-fn a_base_is_fetched_under_the_rules_of_its_source() {
+fn base_fetch_follows_the_credential_and_url_restrictions_of_its_source() {
     let world = World::new();
     world.commit(&[("a.yaml", "a")], "a");
     tag(&world, NAME);
@@ -116,7 +116,7 @@ fn a_base_is_fetched_under_the_rules_of_its_source() {
 
 /// A base that is still in use stays, and an unused one is deleted after a while.
 #[test]
-fn bases_that_nobody_names_go() {
+fn unreferenced_bases_are_garbage_collected() {
     let world = World::new();
     world.commit(&[("a.yaml", "a")], "a");
     tag(&world, NAME);

@@ -25,7 +25,7 @@ fn others(mirror: &Mirror) -> BTreeMap<String, model::CommitId> {
 }
 
 #[test]
-fn tips_follow_the_remote_and_are_merged_without_a_push() {
+fn branch_tips_track_the_remote_and_trial_merges_push_nothing() {
     let world = World::new();
     let base = world.commit(&[("a.yaml", "a: 1\nb: 1\n"), ("b.yaml", "b: 1\n")], "first");
     let server = HttpServer::start(&world.root(), None);
@@ -74,7 +74,7 @@ fn tips_follow_the_remote_and_are_merged_without_a_push() {
 /// What must not happen: a merge commit where a fast-forward is possible, or a push that overwrites
 /// commits of others.
 #[test]
-fn a_branch_is_promoted_by_moving_forward_or_by_a_merge() {
+fn branch_is_promoted_by_fast_forward_or_merge() {
     let world = World::new();
     let base = world.commit(&[("a.yaml", "a: 1\n"), ("b.yaml", "b: 1\n")], "first");
     let mirror = world.mirror("mirror");

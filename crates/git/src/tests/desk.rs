@@ -7,7 +7,7 @@ use crate::{Error, Worktree};
 
 /// What must not happen: a read that changes the index or the stored objects.
 #[test]
-fn a_working_tree_is_a_commit_that_is_written_nowhere() {
+fn working_tree_is_read_as_an_in_memory_commit() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a: 1\n"), ("gone.yaml", "g: 1\n")], "first");
     let mirror = world.mirror("mirror");

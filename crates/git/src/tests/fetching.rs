@@ -63,7 +63,7 @@ fn a_branch_is_followed_through_force_pushes_and_deletion_over_http() {
 /// A small fetch is complete: git finds every object, also after merges; fetching an older state
 /// and the new one again copies nothing twice.
 #[test]
-fn a_small_step_over_file_brings_all_that_is_new_and_nothing_else() {
+fn incremental_local_fetch_copies_exactly_the_new_objects() {
     let world = World::new();
     world.ten_thousand();
     let mirror = world.mirror("mirror");
@@ -92,7 +92,7 @@ fn a_small_step_over_file_brings_all_that_is_new_and_nothing_else() {
 /// The first fetch of a local repository copies its packs and loose objects as they are; if these
 /// are incomplete, the fetch still gets all objects.
 #[test]
-fn the_first_fetch_over_file_is_whole_however_the_remote_keeps_its_objects() {
+fn first_local_fetch_is_complete_for_any_object_layout() {
     let world = World::new();
     world.commit(&[("a/b.yaml", "a: 1\n")], "packed");
     git(&world.origin(), &["repack", "-q", "-a", "-d"]);
@@ -120,7 +120,7 @@ fn the_first_fetch_over_file_is_whole_however_the_remote_keeps_its_objects() {
 /// Copied objects are not trusted: a damaged one is noticed when it is read, reported, and fetched
 /// again once the remote is whole.
 #[test]
-fn damage_that_was_copied_is_noticed_when_it_is_read() {
+fn copied_corrupt_object_is_detected_on_read_and_refetched() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let blob = git(&world.work(), &["rev-parse", &format!("{tip}:a.yaml")]);
@@ -145,7 +145,7 @@ fn damage_that_was_copied_is_noticed_when_it_is_read() {
 }
 
 #[test]
-fn a_path_works_as_an_address_and_a_work_tree_as_a_remote() {
+fn plain_path_to_a_work_tree_works_as_a_remote() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror_of("mirror", world.work().to_str().unwrap());
@@ -153,7 +153,7 @@ fn a_path_works_as_an_address_and_a_work_tree_as_a_remote() {
 }
 
 #[test]
-fn tags_stand_for_their_commit_and_a_commit_for_itself() {
+fn tag_and_commit_references_resolve_to_their_commit() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a: 1\n")], "first");
     git(&world.work(), &["tag", "-a", "v1", "-m", "release"]);
@@ -175,7 +175,7 @@ fn tags_stand_for_their_commit_and_a_commit_for_itself() {
 }
 
 #[test]
-fn a_remote_that_is_gone_is_unreachable_until_it_is_back() {
+fn missing_remote_is_unreachable_until_it_returns() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
@@ -198,7 +198,7 @@ fn a_remote_that_is_gone_is_unreachable_until_it_is_back() {
 }
 
 #[test]
-fn a_silent_remote_is_left_at_the_deadline() {
+fn fetch_from_an_unresponsive_remote_times_out() {
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -229,7 +229,7 @@ fn a_silent_https_remote_is_left_when_its_silence_is_too_long() {
 }
 
 #[test]
-fn wrong_credentials_are_told_apart_from_none() {
+fn wrong_and_missing_credentials_give_different_errors() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let server = HttpServer::start(&world.root(), Some("ann:right"));
@@ -273,7 +273,7 @@ fn a_rotating_password_is_read_for_each_connection() {
 
 /// libgit2 1.9.7 crashes when it follows the second redirect.
 #[test]
-fn a_redirect_is_not_followed_but_told() {
+fn redirect_is_reported_and_not_followed() {
     let world = World::new();
     let server = HttpServer::start(&world.root(), None);
     for folder in ["elsewhere", "relative"] {
@@ -286,7 +286,7 @@ fn a_redirect_is_not_followed_but_told() {
 
 /// libgit2 refuses repositories of other users; the error says how to allow one.
 #[test]
-fn a_repository_of_another_user_is_denied_with_the_way_out() {
+fn repository_owned_by_another_user_is_denied_with_a_safe_directory_hint() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
@@ -350,7 +350,7 @@ fn bytes_below(dir: &Path) -> u64 {
 }
 
 #[test]
-fn a_damaged_mirror_is_cloned_afresh() {
+fn corrupt_mirror_is_cloned_again() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a: 1\n"), ("b/c.yaml", "c: 1\n")], "first");
     let dir = world.dir.path().join("mirror");
@@ -393,7 +393,7 @@ fn a_damaged_mirror_is_cloned_afresh() {
 }
 
 #[test]
-fn a_damaged_remote_does_not_cost_us_the_mirror() {
+fn corrupt_remote_leaves_the_mirror_intact() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
@@ -408,7 +408,7 @@ fn a_damaged_remote_does_not_cost_us_the_mirror() {
 }
 
 #[test]
-fn a_folder_that_is_something_else_is_refused() {
+fn unrelated_directory_is_not_overwritten_by_a_mirror() {
     let world = World::new();
     let dir = world.dir.path().join("precious");
     fs::create_dir(&dir).unwrap();
@@ -420,7 +420,7 @@ fn a_folder_that_is_something_else_is_refused() {
 }
 
 #[test]
-fn a_repository_with_sha256_ids_is_refused_in_words() {
+fn sha256_repository_is_rejected_with_a_clear_error() {
     let world = World::new();
     let dir = world.root().join("long.git");
     git(&world.root(), &["init", "-q", "--object-format=sha256", "-b", "main", "long.git"]);
@@ -436,7 +436,7 @@ fn a_repository_with_sha256_ids_is_refused_in_words() {
 
 /// A server that keeps sending is never silent: only the deadline of the whole call ends the fetch.
 #[test]
-fn a_dripping_remote_is_left_at_the_deadline_and_a_talkative_one_at_the_bound() {
+fn slow_remote_hits_the_deadline_and_endless_remote_the_size_limit() {
     use std::io::{Read, Write};
     let world = World::new();
     let serve = |chunk: usize, pace: Duration| {
@@ -472,7 +472,7 @@ fn a_dripping_remote_is_left_at_the_deadline_and_a_talkative_one_at_the_bound() 
 
 /// No request is sent to a server whose certificate cannot be verified.
 #[test]
-fn a_certificate_that_nobody_vouches_for_is_refused() {
+fn untrusted_tls_certificate_is_rejected() {
     use std::{io::Read, sync::Arc};
     let world = World::new();
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();

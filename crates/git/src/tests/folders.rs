@@ -7,7 +7,7 @@ use super::{World, is_yaml};
 /// What must not happen: a changed folder with its old id, an unchanged one with a new id, or a
 /// symbolic link that is followed.
 #[test]
-fn folders_are_listed_with_ids_of_what_they_hold() {
+fn directories_are_listed_with_their_tree_ids() {
     let world = World::new();
     fs::create_dir_all(world.work().join("apps")).unwrap();
     std::os::unix::fs::symlink("/etc", world.work().join("apps/link.yaml")).unwrap();

@@ -26,7 +26,7 @@ impl World {
 
 /// What must not happen: a new branch `main` beside the branch that people use.
 #[test]
-fn the_branch_that_head_names_is_followed_and_written_to() {
+fn default_branch_from_remote_head_is_fetched_and_pushed_to() {
     let world = World::of_trunk();
     let own = world.remote(Reference::Own);
     assert_eq!(own_branch(&own, WITHIN).unwrap(), "trunk");
@@ -46,7 +46,7 @@ fn the_branch_that_head_names_is_followed_and_written_to() {
 }
 
 #[test]
-fn nothing_is_begun_where_others_have_begun() {
+fn initial_commit_is_created_only_in_an_empty_repository() {
     let files = BTreeMap::from([("a.yaml".to_owned(), Some(b"a".to_vec()))]);
     let begin = |world: &World| {
         let mirror = world.mirror("begin");

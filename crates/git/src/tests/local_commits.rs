@@ -101,7 +101,7 @@ fn files_are_merged_line_by_line() {
 }
 
 #[test]
-fn only_an_existing_branch_that_is_not_checked_out_takes_a_push() {
+fn push_requires_an_existing_branch_that_is_not_checked_out() {
     let world = World::new();
     let base = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let error = |mirror: &Mirror| {
@@ -126,7 +126,7 @@ fn only_an_existing_branch_that_is_not_checked_out_takes_a_push() {
 }
 
 #[test]
-fn a_commit_that_the_branch_rejects_is_proposed_beside_it() {
+fn commit_rejected_by_a_protected_branch_is_pushed_to_a_side_branch() {
     let world = World::new();
     let server = HttpServer::start(&world.root(), None);
     let base = world.commit(&[("a.yaml", "a: 1\n")], "base");
@@ -145,7 +145,7 @@ fn a_commit_that_the_branch_rejects_is_proposed_beside_it() {
 }
 
 #[test]
-fn an_approval_is_an_empty_commit_on_the_newest_one_alone() {
+fn approval_is_an_empty_commit_allowed_only_on_the_branch_tip() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let second = world.commit(&[("a.yaml", "a: 2\n")], "second");

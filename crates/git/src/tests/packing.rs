@@ -50,7 +50,7 @@ fn stored(dir: &Path) -> (usize, usize) {
 /// What must not happen: a tree that differs from the one that git makes, a damaged or missing
 /// object, or a growing number of files.
 #[test]
-fn many_files_are_one_pack_and_the_same_tree() {
+fn many_files_are_written_as_one_pack_with_the_same_tree_as_git() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
@@ -95,7 +95,7 @@ fn many_files_arrive_over_http() {
 
 /// What must not happen: a branch that refers to missing objects, after a crash or on a full disk.
 #[test]
-fn a_pack_that_is_not_whole_is_named_by_nobody() {
+fn incomplete_pack_is_never_referenced_by_a_branch() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
@@ -122,7 +122,7 @@ fn a_pack_that_is_not_whole_is_named_by_nobody() {
 }
 
 #[test]
-fn a_mirror_is_packed_above_its_bounds_and_loses_nothing() {
+fn mirror_is_repacked_above_its_thresholds_without_losing_objects() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");
@@ -152,7 +152,7 @@ fn a_mirror_is_packed_above_its_bounds_and_loses_nothing() {
 
 /// What must not happen: a running commit is lost because its branch was rewritten.
 #[test]
-fn what_no_branch_has_any_more_is_kept_for_whom_it_runs() {
+fn gc_keeps_unreachable_commits_that_are_still_in_use() {
     let world = World::new();
     let lost = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");

@@ -183,7 +183,7 @@ fn a_status_push_takes_one_connection_unless_the_branch_has_moved() {
 }
 
 #[test]
-fn a_write_takes_one_connection_and_never_replaces_the_commit_of_a_person() {
+fn push_uses_one_connection_and_never_overwrites_a_user_commit() {
     let world = World::new();
     let base = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let network = Network::start(&world);

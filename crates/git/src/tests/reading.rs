@@ -8,7 +8,7 @@ use super::{
 };
 
 #[test]
-fn wanted_files_come_sorted_with_their_bytes() {
+fn matching_files_are_listed_sorted_and_readable() {
     let world = World::new();
     let files = [("b.yaml", "b"), ("a/z.yaml", "z"), ("a.yaml", "a"), ("README.md", "no")];
     let tip = world.commit(&files, "files");
@@ -35,7 +35,7 @@ fn wanted_files_come_sorted_with_their_bytes() {
 /// Links, submodules and odd names are reported, never followed; the rest of the commit is still
 /// listed.
 #[test]
-fn odd_entries_are_problems() {
+fn symlinks_submodules_and_invalid_names_are_reported() {
     let world = World::new();
     world.commit(&[("a.yaml", "a")], "seed");
     let blob = world.blob("x");
@@ -68,7 +68,7 @@ fn odd_entries_are_problems() {
 }
 
 #[test]
-fn every_bound_is_a_problem_and_ends_the_work() {
+fn exceeding_any_limit_is_reported_and_stops_the_listing() {
     let world = World::new();
     let deep = format!("{}deep.yaml", "d/".repeat(6));
     let files = [("a.yaml", "12345678"), ("b.yaml", "12345678"), (&deep, "x")];
@@ -86,7 +86,7 @@ fn every_bound_is_a_problem_and_ends_the_work() {
 }
 
 #[test]
-fn a_difference_names_what_was_added_modified_and_removed() {
+fn diff_lists_added_modified_and_removed_files() {
     let world = World::new();
     let files = [("keep/a.yaml", "a"), ("b.yaml", "b"), ("c", "c"), ("d.yaml", "d"), ("e.md", "e")];
     let old = world.commit(&files, "old");
@@ -114,7 +114,7 @@ fn a_difference_names_what_was_added_modified_and_removed() {
 }
 
 #[test]
-fn an_odd_entry_in_the_changed_part_is_a_problem() {
+fn diff_reports_a_file_replaced_by_a_symlink() {
     let world = World::new();
     let old = world.commit(&[("a.yaml", "a"), ("b.yaml", "b")], "old");
     std::fs::remove_file(world.work().join("b.yaml")).unwrap();
@@ -129,7 +129,7 @@ fn an_odd_entry_in_the_changed_part_is_a_problem() {
 /// One changed file among 10,000: the diff and the listings must agree, and the diff must read only
 /// the three trees on the path to the file (the figure is in benches/).
 #[test]
-fn one_changed_file_among_ten_thousand() {
+fn diff_of_one_file_among_ten_thousand_reads_only_changed_trees() {
     let world = World::new();
     let old = world.ten_thousand();
     let new = world.commit(&[("apps/42/4217.yaml", "name: changed\n")], "one");
@@ -149,7 +149,7 @@ fn one_changed_file_among_ten_thousand() {
 }
 
 #[test]
-fn the_facts_of_a_commit_are_read_as_git_reads_them() {
+fn commit_metadata_and_trailers_are_parsed_as_git_does() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a")], "first");
     let text = "web: three replicas\n\nBecause: it is not a trailer here.\n\nMore words.\n\n\
@@ -193,7 +193,7 @@ fn history_follows_first_parents() {
 
 /// What must not happen: a patch that `git apply` refuses.
 #[test]
-fn a_patch_of_one_file_is_one_that_git_applies() {
+fn generated_patch_is_accepted_by_git_apply() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\nb: 2\n"), ("gone.yaml", "g: 1\n")], "first");
     let patch = |path: &str, old: Option<&str>, new: Option<&str>| {

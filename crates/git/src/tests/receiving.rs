@@ -4,7 +4,7 @@ use super::{WITHIN, World};
 use crate::{Error, pack_push};
 
 #[test]
-fn a_push_is_known_before_it_is_taken() {
+fn pushed_pack_is_readable_before_the_ref_is_updated() {
     let world = World::new();
     let first = world.commit(&[("a.yaml", "a: 1\n"), ("b.yaml", "b: 1\n")], "first");
     let mirror = world.mirror("mirror");

@@ -75,8 +75,8 @@ fn allow(lines: &[String]) -> Keys {
 }
 
 #[test]
-fn ssh_keys_of_every_kind_sign_and_strangers_do_not() {
-    if lacks("ssh_keys_of_every_kind_sign_and_strangers_do_not", "ssh-keygen") {
+fn ssh_signatures_of_every_key_type_verify_only_for_allowed_signers() {
+    if lacks("ssh_signatures_of_every_key_type_verify_only_for_allowed_signers", "ssh-keygen") {
         return;
     }
     let world = World::new();
@@ -92,8 +92,8 @@ fn ssh_keys_of_every_kind_sign_and_strangers_do_not() {
 }
 
 #[test]
-fn what_is_not_signed_by_a_key_that_counts_says_why() {
-    if lacks("what_is_not_signed_by_a_key_that_counts_says_why", "ssh-keygen") {
+fn commit_without_a_valid_signature_is_rejected_with_the_reason() {
+    if lacks("commit_without_a_valid_signature_is_rejected_with_the_reason", "ssh-keygen") {
         return;
     }
     let world = World::new();
@@ -128,8 +128,8 @@ fn what_is_not_signed_by_a_key_that_counts_says_why() {
 }
 
 #[test]
-fn a_signed_tag_vouches_for_what_it_names() {
-    if lacks("a_signed_tag_vouches_for_what_it_names", "ssh-keygen") {
+fn signed_tag_authenticates_its_target_commit() {
+    if lacks("signed_tag_authenticates_its_target_commit", "ssh-keygen") {
         return;
     }
     let world = World::new();
@@ -176,7 +176,7 @@ fn a_signed_tag_vouches_for_what_it_names() {
 }
 
 #[test]
-fn merges_and_empty_commits_add_nothing() {
+fn clean_merges_and_empty_commits_count_as_adding_no_changes() {
     let world = World::new();
     let work = world.work();
     world.commit(&[("a.yaml", "a\nb\nc\n")], "first");
@@ -205,8 +205,8 @@ fn merges_and_empty_commits_add_nothing() {
 }
 
 #[test]
-fn what_we_write_is_signed_and_git_says_so_too() {
-    if lacks("what_we_write_is_signed_and_git_says_so_too", "ssh-keygen") {
+fn own_commits_are_signed_and_verified_by_git() {
+    if lacks("own_commits_are_signed_and_verified_by_git", "ssh-keygen") {
         return;
     }
     let world = World::new();
@@ -302,7 +302,7 @@ fn openpgp_keys_sign_until_they_expire_or_are_revoked() {
 }
 
 #[test]
-fn history_is_checked_from_where_it_was_agreed_upon() {
+fn signature_check_starts_after_the_trusted_commit() {
     let world = World::new();
     let old = world.commit(&[("a.yaml", "a")], "old");
     world.commit(&[("a.yaml", "b")], "new");

@@ -11,7 +11,7 @@ async fn next(watch: &mut Watch) -> Option<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn notify_sees_a_push_to_the_wanted_branch_only() {
+async fn watch_fires_only_for_pushes_to_the_tracked_branch() {
     let world = World::new();
     let mut watch = Watch::start(&world.origin(), Some("refs/heads/main")).unwrap();
     let mut every = Watch::start(&world.origin(), None).unwrap();
@@ -48,7 +48,7 @@ fn a_watch_is_stale_when_its_repository_is_replaced() {
 }
 
 #[test]
-fn a_mirror_knows_its_branch_while_the_remote_is_away() {
+fn mirror_remembers_its_branch_while_the_remote_is_unreachable() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let named = world.mirror("mirror");
@@ -70,7 +70,7 @@ fn a_stale_lock_on_the_configuration_does_not_stop_a_fetch() {
 }
 
 #[test]
-fn an_embedded_repository_takes_pushes_and_is_made_once() {
+fn embedded_repository_accepts_pushes_and_init_is_idempotent() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     let dir = world.dir.path().join("deep/repo.git");

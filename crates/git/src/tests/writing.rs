@@ -152,13 +152,13 @@ fn stays_short(world: &World, url: &str) {
 }
 
 #[test]
-fn a_long_status_branch_begins_again_over_file() {
+fn long_status_branch_is_rotated_over_file() {
     let world = World::new();
     stays_short(&world, &world.url());
 }
 
 #[test]
-fn a_long_status_branch_begins_again_over_http() {
+fn long_status_branch_is_rotated_over_http() {
     let world = World::new();
     let server = HttpServer::start(&world.root(), None);
     stays_short(&world, &server.url("origin.git"));
@@ -200,7 +200,7 @@ fn two_writers_racing_lose_nothing_over_http() {
 }
 
 #[test]
-fn a_push_that_a_hook_rejects_is_an_error_with_the_hooks_words() {
+fn push_rejected_by_a_hook_returns_the_hook_message() {
     let world = World::new();
     world.commit(&[("a.yaml", "a: 1\n")], "first");
     world.hook("pre-receive", "#!/bin/sh\necho 'only on weekdays' >&2\nexit 1\n");
@@ -220,7 +220,7 @@ fn a_push_that_a_hook_rejects_is_an_error_with_the_hooks_words() {
 }
 
 #[test]
-fn what_must_not_be_written_is_refused_before_anything_is_sent() {
+fn invalid_branch_path_or_author_is_rejected_before_pushing() {
     let world = World::new();
     let tip = world.commit(&[("a.yaml", "a: 1\n")], "first");
     let mirror = world.mirror("mirror");

@@ -13,7 +13,7 @@ fn refused(line: &str, word: &str) {
 }
 
 #[test]
-fn signers_are_read_as_openssh_writes_them() {
+fn allowed_signers_are_parsed_in_openssh_format() {
     let text = format!(
         "# who may\n\
          ann@example.org,ann {KEY} ann's laptop\n\
@@ -33,7 +33,7 @@ fn signers_are_read_as_openssh_writes_them() {
 }
 
 #[test]
-fn a_key_counts_in_its_time() {
+fn key_is_valid_only_within_its_validity_period_and_unless_revoked() {
     let line = format!("ann valid-after=\"20260102\",valid-before=\"20260103120000\" {KEY}");
     let allowed = signers::allowed(&line).unwrap();
     let key = signers::keys(KEY).unwrap().remove(0);
@@ -48,7 +48,7 @@ fn a_key_counts_in_its_time() {
 }
 
 #[test]
-fn gpg_has_to_say_that_one_signature_is_good() {
+fn gpg_status_must_report_exactly_one_good_signature() {
     let good = "[GNUPG:] NEWSIG\n[GNUPG:] GOODSIG 1234 Ann A <ann@example.org>\n[GNUPG:] VALIDSIG \
                 ABCD 2026-01-01 1 0 4 0 1 10 00 EF01\n";
     let found = gpg::parse_status(good).unwrap();

@@ -16,7 +16,7 @@ fn in_namespace(mut ingress: Value, namespace: &str) -> Value {
 }
 
 #[test]
-fn the_requests_of_a_closed_path_never_reach_another_route() {
+fn misconfigured_path_fails_closed_instead_of_falling_through() {
     let admin = |rule: &str, annotations: &[(&str, &str)]| {
         let admin = ingress("admin", "a.example", &[path("ImplementationSpecific", rule, "admin")]);
         let routes = Routes::of(&objects([open_site(), annotated(admin, annotations)]));
@@ -42,7 +42,7 @@ fn the_expressions_of_an_ingress_have_a_budget() {
 }
 
 #[test]
-fn every_origin_gets_a_literal_star() {
+fn default_cors_allows_any_origin_with_a_literal_wildcard() {
     let site = annotated(open_site(), &[("enable-cors", "true")]);
     let routes = Routes::of(&objects([site]));
     let origin = [("origin", "https://other.example")];

@@ -49,7 +49,7 @@ fn outcomes(rules: Value, requests: &[Sample<'_>]) -> Vec<String> {
 }
 
 #[test]
-fn the_rule_that_says_more_counts_first() {
+fn most_specific_http_route_rule_wins() {
     let version = json!([{ "name": "Version", "value": "two" }]);
     let rules = json!([
         { "backendRefs": to("a") },
@@ -82,7 +82,7 @@ fn the_rule_that_says_more_counts_first() {
 }
 
 #[test]
-fn filters_send_clients_and_requests_elsewhere() {
+fn redirect_and_url_rewrite_filters_apply() {
     let rule = |path: &str, filter: Value| {
         let matches = json!([{ "path": { "type": "PathPrefix", "value": path } }]);
         json!({ "matches": matches, "filters": [filter], "backendRefs": to("a") })
@@ -135,7 +135,7 @@ fn a_route_with_an_unknown_filter_denies_its_requests() {
 }
 
 #[test]
-fn with_credentials_a_star_repeats_what_was_requested() {
+fn cors_wildcard_with_credentials_echoes_the_requested_values() {
     let cors = json!({
         "allowOrigins": ["https://*.b.example"], "allowMethods": ["*"], "allowHeaders": ["*"],
         "allowCredentials": true,
@@ -150,7 +150,7 @@ fn with_credentials_a_star_repeats_what_was_requested() {
 }
 
 #[test]
-fn backends_get_their_part_of_requests() {
+fn requests_are_split_by_backend_weight() {
     let site = |backends: Value| {
         let site = [open(), route("web", &[], json!([{ "backendRefs": backends }]))];
         let routes = Routes::of(&objects(services(&["a", "b"]).into_iter().chain(site)));
@@ -174,7 +174,7 @@ fn sites(values: impl IntoIterator<Item = Value>, expect: Expect) {
 
 /// Guards against a request for one listener's host that reaches routes of another listener.
 #[test]
-fn a_request_is_for_one_listener() {
+fn request_matches_only_the_routes_of_its_most_specific_listener() {
     let listeners = json!([
         { "name": "all", "port": 80, "protocol": "HTTP" },
         { "name": "shop", "port": 80, "protocol": "HTTP", "hostname": "*.shop.example" },
@@ -195,7 +195,7 @@ fn a_request_is_for_one_listener() {
 }
 
 #[test]
-fn ingresses_and_routes_live_side_by_side() {
+fn ingress_and_http_route_precedence_follows_host_specificity() {
     let site = |hosts: &[&str]| {
         let own = ingress("web", "a.example", &[path("Prefix", "/", "web")]);
         let route = route("route", hosts, json!([{ "backendRefs": to("a") }]));
@@ -209,7 +209,7 @@ fn ingresses_and_routes_live_side_by_side() {
 }
 
 #[test]
-fn calls_of_grpc_are_requests() {
+fn grpc_route_methods_become_path_matches() {
     let matches = json!([
         { "method": { "service": "shop.Cart", "method": "Add" } },
         { "method": { "service": "shop.Cart" } },
@@ -236,7 +236,7 @@ fn calls_of_grpc_are_requests() {
 }
 
 #[test]
-fn changes_reach_the_request() {
+fn header_mirror_and_timeout_settings_are_attached_to_the_request() {
     let set = json!({ "set": [{ "name": "X-Shop", "value": "1" }], "remove": ["cookie"] });
     let filters = json!([
         { "type": "RequestHeaderModifier", "requestHeaderModifier": set },
@@ -260,7 +260,7 @@ fn changes_reach_the_request() {
 }
 
 #[test]
-fn a_backend_may_have_its_own_redirect() {
+fn backend_ref_can_have_a_redirect_filter() {
     let filter = json!({ "type": "RequestRedirect", "requestRedirect": { "scheme": "https" } });
     let rules = json!([{ "backendRefs": [{ "name": "a", "port": 80, "filters": [filter] }] }]);
     assert_eq!(outcomes(rules, &[("GET", "/x", &[])]), ["302 location: https://a.example/x"]);

@@ -41,7 +41,7 @@ fn secret(name: &str, key: &str, value: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_service_decides_who_may_pass() {
+async fn external_auth_service_allows_or_denies_requests() {
     // It answers with the status in the cookie, and only if it is asked as ingress-nginx asks.
     let login = Backend::new(|request| {
         let header = |name: &str| request.headers().get(name).map(|v| v.to_str().unwrap());
@@ -89,7 +89,7 @@ async fn a_service_decides_who_may_pass() {
 }
 
 #[tokio::test]
-async fn an_external_name_never_leads_to_the_loopback() {
+async fn external_name_cannot_resolve_to_loopback() {
     let backend = Backend::saying("private").await;
     let mut objects = all(&[], &[]);
     let ports = json!([{ "port": 80, "targetPort": backend.at.port() }]);
@@ -99,7 +99,7 @@ async fn an_external_name_never_leads_to_the_loopback() {
 }
 
 #[tokio::test]
-async fn a_pod_never_learns_the_password() {
+async fn basic_auth_header_is_not_forwarded_to_the_backend() {
     let backend = Backend::echoing().await;
     let hash = "$2y$05$c4WoMPo3SXsafkva.HHa6uXQZWr7oboPiC2bT/r7q1BB8I2s0BRqC";
     let mut objects = all(&[backend.at], &[("auth-type", "basic"), ("auth-secret", "users")]);
@@ -120,7 +120,7 @@ fn trusting(range: &str) -> Options {
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_names_the_client() {
+async fn forwarded_headers_are_accepted_only_from_trusted_proxies() {
     let backend = Backend::echoing().await;
     let objects = || all(&[backend.at], &[("allowlist-source-range", "203.0.113.0/24")]);
     let headers = |addresses| {
@@ -144,7 +144,7 @@ async fn only_a_trusted_proxy_names_the_client() {
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_speaks_the_proxy_protocol() {
+async fn proxy_protocol_is_accepted_only_from_trusted_proxies() {
     let backend = Backend::echoing().await;
     let exchange = async |range: &str| {
         let options = Options { proxy_protocol: true, ..trusting(range) };
@@ -190,7 +190,7 @@ async fn ask_with_tls(
 }
 
 #[tokio::test]
-async fn a_client_needs_a_certificate_of_the_named_authority() {
+async fn client_certificate_must_be_signed_by_the_configured_ca() {
     let now = Timestamp(k8s_openapi::jiff::Timestamp::now().as_millisecond());
     let leaf = pki::Leaf { common_name: "ann, admin".to_owned(), days: 1, ..Default::default() };
     let (ours, other) =
@@ -220,7 +220,7 @@ async fn a_client_needs_a_certificate_of_the_named_authority() {
 }
 
 #[tokio::test]
-async fn a_host_cannot_carry_a_path() {
+async fn host_header_with_a_path_or_userinfo_is_rejected() {
     let backend = Backend::saying("served").await;
     let mut objects = all(&[backend.at], &[]);
     objects[2]["spec"]["rules"][0]["host"] = "".into();

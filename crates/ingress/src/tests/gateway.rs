@@ -35,7 +35,7 @@ fn by_gateway(backend: &Backend, port: u16, rule: Value) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn filters_change_requests_and_answers() {
+async fn filters_modify_request_and_response_headers() {
     let backend = Backend::echoing().await;
     let change =
         |name: &str| json!({ "set": [{ "name": name, "value": "1" }], "remove": ["x-old"] });
@@ -87,7 +87,7 @@ async fn a_mirror_gets_a_copy_of_the_body() {
 }
 
 #[tokio::test]
-async fn an_answer_that_takes_too_long_is_not_waited_for() {
+async fn request_timeout_returns_504() {
     let backend = Backend::new(|_| Box::pin(std::future::pending())).await;
     let rule = json!({ "timeouts": { "request": "100ms" } });
     let world = World::new(by_gateway(&backend, 80, rule)).await;
@@ -95,7 +95,7 @@ async fn an_answer_that_takes_too_long_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn a_port_is_open_while_a_gateway_wants_it() {
+async fn listener_port_is_open_only_while_a_gateway_uses_it() {
     let backend = Backend::saying("here").await;
     let free = TcpListener::bind(any_port()).await.unwrap().local_addr().unwrap();
     let world = World::new(by_gateway(&backend, free.port(), json!({}))).await;

@@ -22,7 +22,7 @@ use super::{
 use crate::{Addresses, Ingress, PortState, Series};
 
 #[tokio::test]
-async fn a_pod_hears_who_asked_for_what() {
+async fn backend_receives_the_original_uri_and_x_forwarded_headers() {
     let backend = Backend::echoing().await;
     let world = World::new(all(&[backend.at], &[])).await;
     let request = Request::get("/a%20b?c=d%2F")
@@ -49,7 +49,7 @@ async fn a_pod_hears_who_asked_for_what() {
 }
 
 #[tokio::test]
-async fn what_is_missing_is_said_in_words() {
+async fn missing_route_or_endpoints_return_descriptive_errors() {
     let world = World::new(all(&[], &[])).await;
     assert_eq!(
         world.get("/").await,
@@ -68,7 +68,7 @@ async fn what_is_missing_is_said_in_words() {
 }
 
 #[tokio::test]
-async fn endpoints_take_turns_and_a_dead_one_is_passed_over() {
+async fn endpoints_are_round_robined_and_dead_ones_skipped() {
     let first = Backend::saying("first").await;
     let second_at = (std::net::Ipv4Addr::new(127, 0, 0, 2), first.at.port()).into();
     let second = Backend::at(second_at, |_| async { text("second") }.boxed()).await;
@@ -112,7 +112,7 @@ async fn a_request_that_reached_a_pod_is_not_sent_again() {
 
 /// In a cluster with IPv6, and not before: a firewall may know the node's IPv4 addresses alone.
 #[tokio::test]
-async fn clients_of_ipv6_are_answered_in_a_cluster_with_ipv6() {
+async fn ipv6_clients_are_served_only_in_an_ipv6_cluster() {
     if TcpListener::bind("[::]:0").await.is_err() {
         return testutil::skip(&testutil::test_name(), testutil::Missing::Optional, "needs IPv6");
     }
@@ -138,7 +138,7 @@ async fn clients_of_ipv6_are_answered_in_a_cluster_with_ipv6() {
 }
 
 #[tokio::test]
-async fn a_silent_pod_has_its_time_and_no_more() {
+async fn unresponsive_backend_times_out_with_504() {
     let backend = Backend::new(|_| pending().boxed()).await;
     let annotations = [("proxy-read-timeout", "1"), ("proxy-send-timeout", "1")];
     let world = World::new(all(&[backend.at], &annotations)).await;
@@ -147,7 +147,7 @@ async fn a_silent_pod_has_its_time_and_no_more() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_told_and_the_other_one_answers() {
+async fn port_in_use_is_reported_and_the_other_port_still_opens() {
     let taken = TcpListener::bind(any_port()).await.unwrap();
     let at = Addresses { http: taken.local_addr().unwrap(), https: any_port() };
     let stop = tokio_util::sync::CancellationToken::new();
@@ -164,7 +164,7 @@ async fn a_port_that_is_taken_is_told_and_the_other_one_answers() {
 
 /// A server may close an idle connection that it promised to keep; no request is lost by that.
 #[tokio::test]
-async fn a_connection_that_was_closed_meanwhile_is_replaced() {
+async fn backend_connection_closed_by_the_peer_is_replaced() {
     let listener = TcpListener::bind(any_port()).await.unwrap();
     let at = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -183,7 +183,7 @@ async fn a_connection_that_was_closed_meanwhile_is_replaced() {
 
 /// What must not happen: connections that stay open after the last request of the day.
 #[tokio::test]
-async fn a_connection_that_nobody_uses_is_closed() {
+async fn unused_backend_connection_is_closed() {
     let listener = TcpListener::bind(any_port()).await.unwrap();
     let world = World::new(all(&[listener.local_addr().unwrap()], &[])).await;
     let pod = async {
@@ -212,7 +212,7 @@ async fn a_connection_that_nobody_uses_is_closed() {
 }
 
 #[tokio::test]
-async fn a_client_that_says_nothing_holds_up_nobody() {
+async fn stalled_client_does_not_block_others() {
     let backend = Backend::saying("ok").await;
     let world = World::new(all(&[backend.at], &[])).await;
     let _silent = TcpStream::connect(world.http).await.unwrap();
@@ -222,7 +222,7 @@ async fn a_client_that_says_nothing_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn a_body_may_be_as_large_as_the_ingress_says() {
+async fn proxy_body_size_limits_the_request_body() {
     let backend = Backend::new(|request| {
         Box::pin(async move {
             let body = request.into_body().collect().await;

@@ -161,7 +161,7 @@ async fn outcome(at: SocketAddr, host: &str, target: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn requests_reach_pods_as_through_nginx() {
+async fn proxied_requests_match_those_from_nginx() {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/usr/sbin/nginx");
     if !program.exists() {
         return skip(&test_name(), Missing::Setup, "no nginx: run `tests/run prepare`");

@@ -88,7 +88,7 @@ async fn bodies_stream_both_ways_at_once() {
 }
 
 #[tokio::test]
-async fn a_websocket_goes_through() {
+async fn websockets_are_proxied() {
     let backend = Backend::new(|mut request| {
         Box::pin(async move {
             assert_eq!(request.headers()[UPGRADE], "websocket");
@@ -123,7 +123,7 @@ async fn a_websocket_goes_through() {
 }
 
 #[tokio::test]
-async fn http_2_is_spoken_with_who_can() {
+async fn http_2_is_negotiated_with_clients_that_support_it() {
     let backend = Backend::echoing().await;
     let world = World::new(all(&[backend.at], &[])).await;
     let stream = world.tls("web.example", &[b"h2", b"http/1.1"]).await;
@@ -151,7 +151,7 @@ async fn http_2_is_spoken_with_who_can() {
 
 /// A gRPC call uses HTTP/2 on both sides, and its status comes after the body.
 #[tokio::test]
-async fn a_call_of_grpc_has_its_trailers() {
+async fn grpc_trailers_are_forwarded() {
     let backend = Backend::new(|request| {
         Box::pin(async move {
             assert_eq!(request.version(), Version::HTTP_2);
@@ -179,7 +179,7 @@ async fn a_call_of_grpc_has_its_trailers() {
 
 /// The proxy accepts any certificate of a pod, as most pods create their own.
 #[tokio::test]
-async fn a_pod_may_want_tls() {
+async fn https_backend_protocol_connects_over_tls() {
     let now = Timestamp(1_800_000_000_000);
     let leaf = pki::Leaf { names: vec!["pod".into()], days: 9, ..pki::Leaf::default() };
     let ca = pki::Ca::generate("test", now).unwrap();

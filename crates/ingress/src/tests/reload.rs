@@ -40,7 +40,7 @@ async fn in_two_halves(go: watch::Receiver<bool>) -> Backend {
 }
 
 #[tokio::test]
-async fn new_routes_leave_what_is_under_way() {
+async fn route_reload_does_not_interrupt_in_flight_requests() {
     let (go, wait) = watch::channel(false);
     let old = in_two_halves(wait).await;
     let new = Backend::saying("new").await;
@@ -65,7 +65,7 @@ async fn new_routes_leave_what_is_under_way() {
 }
 
 #[tokio::test]
-async fn an_agent_that_stops_lets_answers_end() {
+async fn shutdown_drains_in_flight_responses() {
     let (go, wait) = watch::channel(false);
     let backend = in_two_halves(wait).await;
     let world = World::new(all(&[backend.at], &[])).await;

@@ -35,7 +35,7 @@ async fn shown(world: &World, host: &str) -> String {
 }
 
 #[tokio::test]
-async fn each_host_shows_its_own_and_a_broken_one_hurts_no_other() {
+async fn sni_selects_the_certificate_and_a_broken_one_affects_no_other_host() {
     let backend = Backend::saying("ok").await;
     let mut objects = all(&[backend.at], &[]);
     objects[2]["spec"]["tls"] = json!([
@@ -97,7 +97,7 @@ pub(super) fn made_by_openssl(name: &str, options: &str) -> (String, String) {
 /// The check that servers make without cryptography agrees with the keys that the proxy loads: a
 /// host is redirected to HTTPS exactly when its own certificate is shown there.
 #[tokio::test]
-async fn only_a_key_that_the_proxy_can_use_counts() {
+async fn https_redirect_applies_only_when_the_key_type_is_supported() {
     let cases = [
         ("rsa", "rsa:2048", true),
         ("exponent", "rsa:2048 -pkeyopt rsa_keygen_pubexp:3", true),

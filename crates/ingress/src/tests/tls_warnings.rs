@@ -114,7 +114,7 @@ fn many_events_are_split_over_several_reports() {
 
 /// Must not happen: a Gateway's events describe a Secret of another namespace.
 #[test]
-fn a_secret_of_another_namespace_gets_the_event_itself() {
+fn warning_for_a_cross_namespace_secret_is_recorded_on_the_secret() {
     let mut values = [gateway("other", "cert"), broken("cert", "tls.key")];
     let mut warnings = TlsWarnings::default();
     assert_eq!(reported(&mut warnings, &values, NOW), ["Secret shop/cert KeyBroken cert"]);

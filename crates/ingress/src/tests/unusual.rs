@@ -29,7 +29,7 @@ async fn a_path_in_latin_1_reaches_the_pod_unchanged_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn only_a_probe_needs_no_host() {
+async fn only_the_health_check_may_omit_the_host_header() {
     let world = World::new([]).await;
     for (path, status) in [("/healthz", "200"), ("/", "400")] {
         let mut stream = TcpStream::connect(world.http).await.unwrap();

@@ -81,7 +81,7 @@ impl Identity {
 }
 
 #[tokio::test]
-async fn a_secret_may_have_version_1_and_a_key_that_ring_refuses() {
+async fn tls_secret_may_have_an_x509_v1_certificate_and_a_key_unsupported_by_ring() {
     let rsa = Rsa::generate_with_e(2048, &BigNum::from_u32(3).unwrap()).unwrap();
     for key in [ecdsa(P256), ecdsa(Nid::SECP521R1), PKey::from_rsa(rsa).unwrap()] {
         let identity = Identity::new("web.example", key, None, 9);
@@ -105,7 +105,7 @@ async fn a_secret_may_have_version_1_and_a_key_that_ring_refuses() {
 
 /// In TLS 1.2, OpenSSL shows a P-521 key only to clients that exchange keys on that curve.
 #[tokio::test]
-async fn a_pod_may_have_version_1_and_a_p521_key() {
+async fn backend_may_have_an_x509_v1_certificate_and_a_p521_key() {
     for (curve, version) in [
         (P256, SslVersion::TLS1_2),
         (P256, SslVersion::TLS1_3),
@@ -154,7 +154,7 @@ async fn is_served(
 }
 
 #[tokio::test]
-async fn a_client_may_have_version_1_if_the_authority_has_signed_it() {
+async fn x509_v1_client_certificate_is_accepted_if_signed_by_the_ca() {
     let new = |name, issuer, days| Identity::new(name, ecdsa(P256), issuer, days);
     let (ca, namesake) = (new("ca", None, 9), new("ca", None, 9));
     let (member, expired) = (new("ann", Some(&ca), 9), new("ann", Some(&ca), 0));

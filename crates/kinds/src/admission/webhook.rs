@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_that_cannot_work_is_refused() {
+    fn invalid_match_condition_is_rejected() {
         for kind in ["ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"] {
             assert_eq!(
                 refusal(kind, "request.userInfo.username != 'a' && object != oldObject"),

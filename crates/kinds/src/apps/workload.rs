@@ -38,7 +38,7 @@ mod tests {
 
     /// The list and the function must contain the same kinds.
     #[test]
-    fn the_list_and_the_question_agree() {
+    fn is_workload_agrees_with_the_list_of_workload_kinds() {
         for info in crate::registry() {
             let kind = GroupKind::new(&info.group, &info.kind);
             let listed = workloads().contains(&kind);

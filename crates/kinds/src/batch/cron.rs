@@ -297,7 +297,7 @@ mod tests {
     use super::{Zone, read};
 
     #[test]
-    fn schedules_that_run() {
+    fn valid_schedules_parse() {
         for good in [
             "* * * * *",
             "*/5 0-6,12 1 jan-MAR/2 mon-fri",
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn schedules_that_do_not_say_what_is_wrong() {
+    fn invalid_schedules_report_what_is_wrong() {
         let lines: Vec<String> = [
             "* * * *",
             "60 * * * *",
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_is_due_at_the_minutes_it_names() {
+    fn next_run_times_match_the_schedule() {
         let at = "2026-11-21T10:07:30Z";
         check(
             "*/20 * * * *",
@@ -434,7 +434,7 @@ mod tests {
     /// A day may match either the day of the month or the day of the week, unless one of them is a
     /// star; a star with a step does not count as a star.
     #[test]
-    fn either_field_of_days_counts_unless_one_is_a_star() {
+    fn day_of_month_or_day_of_week_matches_unless_one_is_a_wildcard() {
         let at = "2026-11-21T00:00:00Z";
         check(
             "0 0 13 * fri",
@@ -481,7 +481,7 @@ mod tests {
     /// Must not happen: a run at a local time that does not exist, or a skipped day whose midnight
     /// does not exist.
     #[test]
-    fn clocks_that_are_changed_leave_an_hour_out_or_have_it_twice() {
+    fn daylight_saving_changes_skip_or_repeat_a_run() {
         let berlin = Some("Europe/Berlin");
         check(
             "30 2 * * *",

@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn indexes_are_counted_in_order_and_below_the_completions() {
+    fn indexes_must_be_ascending_and_below_completions() {
         let counts = [("", 0), ("3", 1), ("0,2-3", 3)];
         assert!(counts.iter().all(|(text, count)| count_indexes(text, 4) == Ok(*count)));
         for wrong in ["4", "2,1", "3-2", "1,1", "a", "-1", "1,"] {

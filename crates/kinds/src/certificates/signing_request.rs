@@ -89,7 +89,7 @@ mod tests {
 
     /// The subject has Go's form: all groups in one set.
     #[test]
-    fn a_request_names_its_user_every_group_and_every_address() {
+    fn csr_parsing_yields_common_name_organizations_and_sans() {
         let jane = "MIH0MIGbAgEAMDkxKDAKBgNVBAoMA2RldjAKBgNVBAoMA29wczAOBgNVBAoMB29u\n\
             LWNhbGwxDTALBgNVBAMMBGphbmUwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAAQv\n\
             qMf05NRMh4B+U9zDUfjfOlplRsfWtH0n86KzqOqPOTqDVt5oJkv34AXgpNlmxLzb\n\
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_says_why() {
+    fn malformed_csr_is_rejected_with_a_reason() {
         for (text, why) in [
             ("nothing".to_owned(), "PEM block type must be CERTIFICATE REQUEST"),
             (pem("MAAwAA=="), "it is not a PKCS #10 request"),

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_null() {
+    fn test_operation_treats_a_missing_field_as_null() {
         let value = json!({ "metadata": { "name": "a", "labels": null }, "list": [1] });
         assert!(holds(&value, "/metadata/finalizers", Value::Null));
         assert!(holds(&value, "/metadata/labels", Value::Null));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn no_operation_nests_a_value_too_deep() {
+    fn patch_operations_enforce_the_nesting_depth_limit() {
         let nested = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!({ "a": inner }));
         let value = json!({ "a": nested(39), "b": nested(24), "c": nested(25) });
         let path = "/a".repeat(40);

@@ -193,7 +193,7 @@ mod tests {
 
     /// Must not happen: a commit holds fields that programs keep in the live object.
     #[test]
-    fn a_file_says_what_people_say() {
+    fn manifest_omits_system_managed_metadata() {
         let map = object(json!({
             "uid": "u", "finalizers": ["a.b/c"], "managedFields": [{}], "labels": { "a": "b" },
             "ownerReferences": [{ "uid": "o" }], "generateName": "m",
@@ -212,7 +212,7 @@ mod tests {
     /// Must not happen: the annotation of one program is lost because another program writes its
     /// own.
     #[test]
-    fn a_write_changes_its_own_notes_of_the_newest_object() {
+    fn live_only_metadata_changes_are_merged_into_the_latest_object() {
         let before = object(json!({ "finalizers": ["old", "mine"], "uid": "u" }));
         let after = object(json!({
             "finalizers": ["old", "new"], "uid": "other", "labels": { "a": "b" },
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kubectl_applied_is_kept_without_secrets() {
+    fn last_applied_configuration_is_stored_without_secret_values() {
         let applied =
             r#"{"data":{"a":"aHVudGVyMg=="},"kind":"Secret","stringData":{"b":"hunter2"}}"#;
         let kept = r#"{"data":{"a":""},"kind":"Secret","stringData":{"b":""}}"#;

@@ -177,7 +177,7 @@ mod tests {
     /// Must not happen: a value counts as tidy (and so as admitted) although admission would still
     /// remove a part of it.
     #[test]
-    fn tidy_is_what_nothing_is_taken_from() {
+    fn is_tidy_is_true_exactly_when_tidy_removes_nothing() {
         let check = |value: Value, expected: bool| {
             let mut tidied = value.clone();
             tidy(&mut tidied);

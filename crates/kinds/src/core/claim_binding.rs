@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_keeps_the_counterpart_that_a_user_named_and_no_other() {
+    fn manifest_keeps_only_user_specified_volume_bindings() {
         let chosen = json!({ BIND_COMPLETED: "yes", BOUND_BY_CONTROLLER: "yes" });
         let named = json!({ BIND_COMPLETED: "yes", model::VOLUME_NODE: "a" });
         let claim = |annotations: &Value, volume: &str| {

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn annotations_act_where_the_fields_are_absent() {
+    fn load_balancer_annotations_apply_only_when_spec_fields_are_unset() {
         for name in ADDRESSES {
             let annotations = json!({name: "192.0.2.7, fd00::7", SOURCE_RANGES: "10.0.0.0/8, x"});
             let bare = service(annotations.clone(), json!({}));

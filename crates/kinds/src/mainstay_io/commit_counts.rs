@@ -98,7 +98,7 @@ mod tests {
 
     /// Must not happen: a count that falls during the rollout of a commit.
     #[test]
-    fn a_commit_counts_once_it_is_over_and_stays_counted() {
+    fn commit_is_counted_once_finished_and_counts_never_decrease() {
         use CommitState::{Admitted, Degraded, Healthy, Progressing, Refused, Superseded};
         let check = |status: CommitStatus, expect| {
             let mut tally = CommitTally::default();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_counted_with_what_stands_for_it() {
+    fn tally_includes_counts_carried_over_from_pruned_commits() {
         let (mut first, mut all) = (CommitTally::default(), CommitTally::default());
         first.add(&status(CommitState::Healthy, [Some(0), Some(700_000), None]));
         first.add(&status(CommitState::Refused, [None; 3]));

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_other_tools_are_understood() {
+    fn argo_cd_flux_and_kpt_annotations_are_parsed() {
         check(
             &[],
             &expect![[r#"
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_not_known_is_told() {
+    fn invalid_ordering_annotations_are_reported() {
         check(
             &[
                 ("mainstay.io/wave", "first"),

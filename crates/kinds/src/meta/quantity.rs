@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_suffix_that_leaves_a_whole_number() {
+    fn canonical_form_uses_the_largest_suffix_without_a_fraction() {
         for (text, expect) in [
             ("1000m", "1"),
             ("0.5Gi", "512Mi"),

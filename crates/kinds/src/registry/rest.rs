@@ -412,7 +412,7 @@ mod tests {
 
     /// Kubernetes' answers for one object of each kind.
     #[test]
-    fn writes_of_each_kind_go_as_in_kubernetes() {
+    fn write_semantics_of_each_kind_match_kubernetes() {
         let kinds = oracle("kinds");
         for info in registry() {
             let fact = &kinds[format!("{}/{}", info.api_version, info.plural)];

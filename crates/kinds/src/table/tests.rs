@@ -49,7 +49,7 @@ fn column(c: &Column) -> Value {
 }
 
 #[test]
-fn every_row_is_as_kubernetes_prints_it() {
+fn table_rows_match_kubernetes() {
     let folder = Path::new(ORACLE).join("tables");
     let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|e| e.unwrap().path()).collect();
     files.sort();
@@ -70,7 +70,7 @@ fn every_row_is_as_kubernetes_prints_it() {
 }
 
 #[test]
-fn our_own_kinds_say_what_a_person_wants_to_know() {
+fn table_rows_of_mainstay_kinds_show_their_key_fields() {
     let now = Timestamp(1_767_268_800_000);
     let row = |value: Value| {
         let object = Object::from_value(&value).unwrap();
@@ -116,7 +116,7 @@ fn our_own_kinds_say_what_a_person_wants_to_know() {
 
 /// For these kinds there is no recorded output with all rows: their cells must match their columns.
 #[test]
-fn rows_of_kinds_that_are_seldom_printed() {
+fn table_rows_of_uncommon_kinds_match_their_columns() {
     let names = [
         "apiservice",
         "clusterrolebinding",

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_pod_says_as_a_whole_comes_first() {
+    fn pod_level_resources_take_precedence_over_container_resources() {
         let requests = |whole: Value, own: &str| {
             let container = json!({"resources": {"requests": {"cpu": own}}});
             let spec = json!({"resources": whole, "containers": [container]});

@@ -69,7 +69,7 @@ fn web(cluster: &Cluster) -> serde_json::Value {
 }
 
 #[test]
-fn a_commit_begins_again_when_an_object_changes_between_its_parts() {
+fn multi_part_commit_restarts_when_an_object_changes_between_parts() {
     assert_eq!(admit(&mut Cluster::web(), 0), Ok(2));
     let mut cluster = Cluster::web();
     assert_eq!(admit(&mut cluster, 1), Ok(4));

@@ -55,7 +55,7 @@ fn is_ready(cluster: &Cluster) -> bool {
 /// Must not happen: somebody sets a clock, and nodes lose their pods, or a node that dies then is
 /// noticed an hour later.
 #[test]
-fn silence_is_measured_by_a_clock_that_nobody_sets() {
+fn node_heartbeat_timeout_uses_the_monotonic_clock() {
     let hour = 3600;
     for set in [hour, -hour] {
         let (mut cluster, mut agents) = (Cluster::empty(), Agents::default());

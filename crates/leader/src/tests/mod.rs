@@ -41,7 +41,7 @@ fn noted() -> Cluster {
 }
 
 #[test]
-fn the_branch_begins_at_once_and_comes_before_the_notes() {
+fn status_branch_is_pushed_immediately_and_before_git_notes() {
     let mut cluster = noted();
     let mut publisher = Publisher::new(Vec::new());
     let mut next = |cluster: &Cluster, seconds| {
@@ -63,7 +63,7 @@ fn the_branch_begins_at_once_and_comes_before_the_notes() {
 
 /// A rebuilt cluster gets its nodes and addresses from the branch, so the branch must be whole.
 #[test]
-fn a_branch_that_lost_commits_is_written_anew() {
+fn status_branch_that_lost_commits_is_rewritten_in_full() {
     let mut cluster = noted();
     let mut publisher = Publisher::new(Vec::new());
     assert_eq!(name(publisher.next(cluster.state.view(), at(0))), "show");
@@ -85,7 +85,7 @@ fn a_branch_that_lost_commits_is_written_anew() {
 }
 
 #[test]
-fn what_failed_comes_again_after_a_pause() {
+fn failed_status_push_is_retried_after_a_backoff() {
     let cluster = noted();
     let view = cluster.state.view();
     let mut publisher = Publisher::new(Vec::new());
@@ -137,7 +137,7 @@ fn only_an_operation_is_applied_while_the_remote_is_down() {
 }
 
 #[test]
-fn a_source_is_looked_at_regularly_and_after_a_hint() {
+fn source_is_polled_periodically_and_after_a_hint() {
     let cluster = Cluster::web();
     let view = cluster.state.view();
     let mut poller = SourcePoller::new("main");
@@ -157,7 +157,7 @@ fn a_source_is_looked_at_regularly_and_after_a_hint() {
 
 /// A reason in State must neither wait for the next regular look nor keep the leader busy.
 #[test]
-fn a_commit_that_need_not_wait_any_more_is_judged_at_once() {
+fn commit_is_reevaluated_as_soon_as_its_freeze_expires() {
     let mut cluster = Cluster::web();
     let hold = json!({ "freeze": "feast", "untilAt": START + 60_000, "reason": "" });
     cluster.put(&json!({
@@ -205,7 +205,7 @@ fn a_rollback_that_ends_with_an_error_is_tried_again_after_a_pause() {
 }
 
 #[test]
-fn a_lost_object_is_restored_and_again_after_ten_seconds() {
+fn deleted_object_is_restored_and_retried_after_ten_seconds() {
     let mut cluster = Cluster::web();
     cluster.put(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}));
     let service = key("Service/shop/web");

@@ -73,7 +73,7 @@ impl World {
 }
 
 #[test]
-fn no_minute_has_more_pushes_than_the_limit_and_everything_arrives() {
+fn pushes_stay_within_the_per_minute_limit_and_all_complete() {
     for limit in [2, 3, 6, 10] {
         let mut world = World::new(true, limit);
         for (round, state) in (0..24).zip(["Progressing", "Healthy", "Refused"].iter().cycle()) {
@@ -91,7 +91,7 @@ fn no_minute_has_more_pushes_than_the_limit_and_everything_arrives() {
 }
 
 #[test]
-fn progress_leaves_two_pushes_for_the_verdict() {
+fn progress_updates_reserve_two_pushes_for_the_final_result() {
     let mut world = World::new(true, 6);
     world.churn(0, 40);
     assert_eq!(world.seconds_of(&["show"]).len(), 4);
@@ -102,7 +102,7 @@ fn progress_leaves_two_pushes_for_the_verdict() {
 }
 
 #[test]
-fn notices_do_not_wait_for_a_push_and_are_sent_once() {
+fn notifications_do_not_wait_for_a_push_and_are_sent_once() {
     let mut world = World::new(true, 2);
     world.run(0, 10);
     world.log.clear();

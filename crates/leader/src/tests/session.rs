@@ -29,7 +29,7 @@ fn hello(cluster: &str) -> Hello {
 /// Must not happen: an agent gets an assignment without its survivors before the controllers have
 /// seen them, and removes them.
 #[test]
-fn an_agent_with_survivors_waits_until_the_controllers_have_decided() {
+fn agent_with_surviving_pods_gets_no_assignment_until_adoption_is_decided() {
     let (mut cluster, mut agents) = (Cluster::web(), Agents::default());
     let mut driver = Driver::new(Default::default(), clocks(0, 0), Default::default());
     settle(&mut driver, &mut cluster, &agents, clocks(0, 0));
@@ -78,7 +78,7 @@ fn delete_node(cluster: &mut Cluster) {
 }
 
 #[test]
-fn an_agent_whose_node_is_gone_says_hello_again() {
+fn session_of_a_deleted_node_ends_and_the_agent_can_register_again() {
     let mut cluster = Cluster::empty();
     let beat = || ToServer::Heartbeat(Timestamp(7));
     let answer = |cluster: &Cluster| reply(cluster.state.view(), &Agents::default(), &n1(), beat());
@@ -120,7 +120,7 @@ fn a_report_that_is_applied_after_the_deletion_of_its_node_is_refused() {
 }
 
 #[test]
-fn a_hello_sets_its_labels_and_the_status_and_leaves_the_rest() {
+fn agent_registration_updates_only_node_labels_and_status() {
     let mut cluster = Cluster::empty();
     let node = |cluster: &Cluster| cluster.state.view().object(&key("Node//n1")).unwrap().value();
     let before = node(&cluster);

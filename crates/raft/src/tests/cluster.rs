@@ -157,7 +157,7 @@ pub(super) async fn same(servers: &[Server]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_killed_leader_acknowledged_is_with_the_next_one() {
+async fn acknowledged_writes_survive_leader_failover() {
     let dirs = dirs();
     let mut servers = three(&dirs).await;
     for n in 0..50 {
@@ -236,7 +236,7 @@ async fn a_restarted_server_answers_no_vote_until_every_lease_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_write_the_newest_format_once_all_have_said_that_they_read_it() {
+async fn newest_log_format_is_used_once_all_members_support_it() {
     let dirs = dirs();
     let servers = three(&dirs).await;
     for server in &servers {
@@ -298,7 +298,7 @@ async fn a_new_server_joins_by_snapshot_after_the_log_was_purged() {
 /// What must not happen: the new server answers for the lost one, whose votes it does not know, or
 /// both are members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_takes_the_place_of_the_one_that_had_its_address() {
+async fn new_server_replaces_the_member_that_had_its_address() {
     let dirs = dirs();
     let mut servers = three(&dirs).await;
     let lost = servers.pop().unwrap();
@@ -328,7 +328,7 @@ async fn a_server_takes_the_place_of_the_one_that_had_its_address() {
 /// What must not happen: an idle follower that answers counts as silent, or a silent one as
 /// answering.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_knows_who_answers() {
+async fn leader_tracks_which_followers_respond() {
     let dirs = dirs();
     let mut servers = three(&dirs).await;
     let (dead, alive) = (servers.pop().unwrap(), servers[1].node.id());
@@ -349,7 +349,7 @@ async fn a_leader_knows_who_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_is_handed_over() {
+async fn step_down_transfers_leadership() {
     let dirs = dirs();
     let servers = three(&dirs).await;
     // The leader passes the lead only to a server that has all entries.
@@ -368,7 +368,7 @@ async fn the_lead_is_handed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_stays_where_nobody_can_take_it() {
+async fn step_down_keeps_leadership_when_no_follower_is_reachable() {
     let dirs = dirs();
     let mut servers = three(&dirs).await;
     let leader = servers.remove(0);
@@ -384,7 +384,7 @@ async fn the_lead_stays_where_nobody_can_take_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_server_starts_again_with_everything() {
+async fn single_server_recovers_all_entries_after_restart() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "127.0.0.1:0").await;
     server.node.init_single().await.unwrap();
@@ -403,7 +403,7 @@ async fn one_server_starts_again_with_everything() {
 /// What must not happen: a server that often starts never writes a snapshot, and each start takes
 /// longer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_entries_before_a_start_count_for_the_next_snapshot() {
+async fn entries_from_before_a_restart_count_toward_the_snapshot_threshold() {
     let dir = tempfile::tempdir().unwrap();
     let early = |config: &mut Config| config.snapshot_log_bytes = 15_000;
     let start = || Server::start_with(dir.path(), "127.0.0.1:0", early);

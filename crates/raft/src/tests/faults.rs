@@ -29,7 +29,7 @@ async fn alone(dir: &Path, disk: &Arc<FailingDisk>) -> Server {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_refuses_writes_and_recovers_by_itself() {
+async fn full_disk_rejects_writes_and_recovers_automatically() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(FailingDisk::default());
     let server = alone(dir.path(), &disk).await;
@@ -63,7 +63,7 @@ async fn a_full_disk_refuses_writes_and_recovers_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_fsync_ends_the_node_and_loses_nothing() {
+async fn failed_fsync_stops_the_node_without_losing_acknowledged_writes() {
     for short in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let disk = Arc::new(FailingDisk::default());
@@ -101,7 +101,7 @@ fn damage(dir: &Path, n: usize) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_server_votes_for_nobody_until_it_is_whole() {
+async fn server_with_a_corrupt_log_does_not_vote_until_repaired() {
     let dirs = dirs();
     let mut servers = three(&dirs).await;
     for n in 0..40 {
@@ -175,7 +175,7 @@ async fn a_running_leader_heals_a_follower_that_lost_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_lone_server_says_what_to_do() {
+async fn single_server_with_a_corrupt_log_fails_with_a_recovery_hint() {
     let dir = tempfile::tempdir().unwrap();
     let server = alone(dir.path(), &Arc::default()).await;
     for n in 0..10 {
@@ -193,7 +193,7 @@ async fn a_damaged_lone_server_says_what_to_do() {
 /// What must not happen: a server that skips entries which others have applied, and removes them
 /// from all servers once it leads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_newer_release_wrote_stops_an_older_server_and_is_not_lost() {
+async fn older_server_stops_at_an_entry_from_a_newer_release_without_losing_it() {
     let dirs = dirs();
     let newer = || Ledger { reads_newer: true, ..Ledger::default() };
     let mut servers = Vec::new();
@@ -219,7 +219,7 @@ async fn what_a_newer_release_wrote_stops_an_older_server_and_is_not_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_is_full_leaves_the_lead() {
+async fn leader_with_a_full_disk_steps_down() {
     let dirs = dirs();
     let disk = Arc::new(FailingDisk::default());
     let failing = disk.clone();
@@ -271,7 +271,7 @@ async fn a_leader_whose_disk_is_full_leaves_the_lead() {
 /// What must not happen: the lead goes to and fro between slow servers, or back to the one that was
 /// slow a moment ago.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_is_slow_leaves_the_lead_to_a_quick_one() {
+async fn leader_with_a_slow_disk_transfers_leadership_to_a_fast_one() {
     let (dirs, disks) = (dirs(), [(); 3].map(|()| Arc::new(FailingDisk::default())));
     let mut servers = Vec::new();
     for (dir, disk) in dirs.iter().zip(&disks) {

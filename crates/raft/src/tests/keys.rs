@@ -63,7 +63,7 @@ async fn delete_older_keys(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_key_takes_over_while_the_servers_work() {
+async fn log_key_rotates_without_downtime() {
     let dirs = dirs();
     let often = |config: &mut Config| config.snapshot_entries = 20;
     let mut servers = Vec::new();
@@ -109,7 +109,7 @@ async fn a_new_key_takes_over_while_the_servers_work() {
 
 /// What must not happen: a server without its key begins anew, or calls its log damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_without_its_key_is_refused_and_stays_whole() {
+async fn log_without_its_key_fails_to_open_and_is_not_modified() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "127.0.0.1:0").await;
     server.node.init_single().await.unwrap();
@@ -138,7 +138,7 @@ async fn a_log_without_its_key_is_refused_and_stays_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_earlier_release_left_in_plain_is_encrypted_and_gone() {
+async fn plaintext_log_from_an_earlier_release_is_encrypted_and_erased() {
     let dir = tempfile::tempdir().unwrap();
     // The node's id is the first half of the UUID.
     std::fs::write(dir.path().join("id"), "00000000-0000-0001-8000-000000000000\n").unwrap();

@@ -176,7 +176,7 @@ async fn a_torn_tail_is_cut_off_at_every_byte() {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_is_never_a_silent_loss() {
+async fn flipped_byte_never_causes_silent_data_loss() {
     for voters in [&[1][..], &[1, 2, 3]] {
         let dir = tempfile::tempdir().unwrap();
         sample(dir.path(), voters, true).await;
@@ -218,7 +218,7 @@ async fn a_flipped_byte_is_never_a_silent_loss() {
 }
 
 #[tokio::test]
-async fn a_lone_server_may_accept_the_loss() {
+async fn single_server_can_truncate_a_corrupt_log_with_accept_loss() {
     let dir = tempfile::tempdir().unwrap();
     sample(dir.path(), &[1], true).await;
     let path = only_segment(dir.path());
@@ -233,7 +233,7 @@ async fn a_lone_server_may_accept_the_loss() {
 }
 
 #[tokio::test]
-async fn a_write_cut_short_between_fsyncs_is_no_damage() {
+async fn torn_write_between_fsyncs_is_not_corruption() {
     // One request with several entries: a power failure may keep a later block and lose an earlier
     // one.
     let dir = tempfile::tempdir().unwrap();
@@ -310,7 +310,7 @@ async fn a_missing_or_short_segment_is_refused() {
 }
 
 #[tokio::test]
-async fn a_damaged_vote_is_never_an_older_vote() {
+async fn corrupt_vote_slot_never_reverts_to_an_older_vote() {
     let dir = tempfile::tempdir().unwrap();
     sample(dir.path(), &[1, 2, 3], true).await;
     let mut log = open(dir.path(), false).unwrap();
@@ -339,7 +339,7 @@ async fn a_damaged_vote_is_never_an_older_vote() {
 /// Must not happen: an operator removes the folder of a server as damaged, although an older
 /// program was started by mistake.
 #[tokio::test]
-async fn files_of_a_later_release_are_not_called_damaged() {
+async fn files_from_a_newer_release_are_not_reported_as_corrupt() {
     let newer = |dir: &Path, what: &str| {
         let error = open(dir, false).err().unwrap();
         assert!(matches!(error, Error::Newer(_)), "{error}");
@@ -386,7 +386,7 @@ async fn files_of_a_later_release_are_not_called_damaged() {
 
 /// Every release reads these forms, older ones too.
 #[test]
-fn stored_facts_keep_their_forms() {
+fn persisted_vote_membership_and_metadata_formats_are_stable() {
     use crate::stored::{Storable, from_json, to_json};
     fn json<T: Storable + PartialEq + std::fmt::Debug>(value: &T) -> String {
         let json = to_json(value).unwrap();
@@ -427,7 +427,7 @@ async fn an_idle_log_does_not_touch_the_disk() {
 /// What must not happen: the last of three servers has an acknowledged write on its disk, and the
 /// cluster that goes on from there does not.
 #[tokio::test]
-async fn everything_on_the_disk_of_the_last_server_counts() {
+async fn salvage_recovers_all_entries_of_the_last_server_including_uncommitted() {
     let dir = tempfile::tempdir().unwrap();
     sample(&dir.path().join("log"), &[1, 2, 3], false).await;
     let config = Config { segment_bytes: SEGMENT_BYTES, ..Config::new(dir.path(), "host:1") };

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_definition_loses_its_defaults_and_keeps_its_schema() {
+    fn large_crd_is_stripped_of_defaults_and_keeps_its_schema() {
         let field = json!({ "type": "string", "description": "x".repeat(1_000_000) });
         let schema = json!({ "type": "object", "properties": { "a": field } });
         let written = json!({

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_of_the_longest_name_can_be_checked_out() {
+    fn file_name_for_the_longest_object_name_fits_in_255_bytes() {
         let path = |name: &str| path_of("", &Key::parse(&format!("ConfigMap/lab/{name}")).unwrap());
         assert_eq!(path("a"), "lab/configmap-a.yaml");
         assert_eq!(path(&"a".repeat(253)).len(), "lab/".len() + 255);

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_told_from_a_folder() {
+    fn remote_hosts_are_distinguished_from_local_paths() {
         assert!(names_host("git.example.org/a/b/c"));
         for path in ["../base/a/b", "base/web", "web.yaml", "./a/b/c", "a.b/c", "x@y/z", "a:b"] {
             assert!(!names_host(path), "{path}");

@@ -26,7 +26,7 @@ fn check(files: &[(&str, &str)], expected: Expect) {
 
 /// What must not happen: a base that is rendered by itself, or a folder that is silently left out.
 #[test]
-fn what_is_rendered_is_what_nobody_else_takes_in() {
+fn only_kustomizations_not_included_by_others_are_rendered_as_roots() {
     let roots = |files: &[(&str, &str)]| {
         let mut layout = Layout::default();
         for (path, text) in files {
@@ -93,7 +93,7 @@ fn what_is_rendered_is_what_nobody_else_takes_in() {
 }
 
 #[test]
-fn objects_know_their_line_and_who_made_them() {
+fn objects_record_their_file_line_and_kustomization() {
     check(
         &[
             ("plain.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: plain}\n"),
@@ -123,7 +123,7 @@ fn objects_know_their_line_and_who_made_them() {
 }
 
 #[test]
-fn what_is_wrong_with_an_object_is_told_where_it_is_written() {
+fn errors_point_to_the_file_and_line_that_define_the_object() {
     check(
         &[
             ("base/kustomization.yaml", "resources: [a.yaml]\nsecretGenerator:\n- name: UPPER\n"),
@@ -146,7 +146,7 @@ fn what_is_wrong_with_an_object_is_told_where_it_is_written() {
 
 /// What must not happen: a small repository that uses all memory.
 #[test]
-fn nothing_grows_beyond_its_bound() {
+fn kustomize_build_enforces_size_and_depth_limits() {
     let refused = |files: Vec<(String, String)>, folder: &str| {
         let mut held: MemoryFiles<'_> =
             files.iter().map(|(p, t)| (p.as_str(), t.as_bytes())).collect();
@@ -230,7 +230,7 @@ fn nothing_grows_beyond_its_bound() {
 
 /// What must not happen: a result that depends on a path that was not requested.
 #[test]
-fn every_path_is_asked_for() {
+fn build_reads_all_its_inputs_through_the_files_trait() {
     struct WatchedFiles<'a>(MemoryFiles<'a>, BTreeMap<String, PathContent>);
     impl Files for WatchedFiles<'_> {
         fn find(&mut self, path: &str) -> PathContent {
@@ -275,7 +275,7 @@ const DEPLOYMENT: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name
 /// A base from another repository is built like a local folder, and cannot refer to files outside
 /// of its own repository.
 #[test]
-fn a_base_of_another_repository_is_built() {
+fn remote_base_is_built_and_cannot_escape_its_repository() {
     check(
         &[
             (

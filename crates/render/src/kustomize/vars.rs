@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_in_texts_become_values() {
+    fn var_references_in_strings_are_expanded() {
         let values = BTreeMap::from([("A", Value::from("a")), ("N", Value::from(8080))]);
         for (text, wanted) in [
             ("$(A)", Value::from("a")),

@@ -10,7 +10,7 @@ fn map(name: &str) -> String {
 
 /// Compose files, editor settings and a Helm chart do not cause problems for the manifests.
 #[test]
-fn files_of_other_programs_are_left_alone() {
+fn non_kubernetes_files_are_ignored() {
     check(
         &[
             ("a.yaml", &map("a")),
@@ -29,7 +29,7 @@ fn files_of_other_programs_are_left_alone() {
 
 /// What must not happen: a manifest that is silently ignored because of a small mistake.
 #[test]
-fn a_manifest_with_a_slip_is_refused() {
+fn malformed_manifest_is_rejected_rather_than_ignored() {
     check(
         &[
             ("colon.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a: b}\n"),
@@ -49,7 +49,7 @@ fn a_manifest_with_a_slip_is_refused() {
 }
 
 #[test]
-fn two_overlays_of_one_base_ask_which_is_followed() {
+fn overlays_producing_the_same_objects_are_reported_as_ambiguous() {
     let overlay = "resources: [../../base]\n";
     check(
         &[
@@ -80,7 +80,7 @@ fn two_overlays_of_one_base_ask_which_is_followed() {
 
 /// Patches for the objects of an unreadable base are not reported as separate problems.
 #[test]
-fn a_remote_base_is_one_problem() {
+fn unavailable_remote_base_is_reported_as_a_single_error() {
     let patch = "- patch: |\n    apiVersion: v1\n    kind: ConfigMap\n    metadata: {name: far}\n";
     check(
         &[(
@@ -94,7 +94,7 @@ fn a_remote_base_is_one_problem() {
 }
 
 #[test]
-fn a_missing_namespace_is_told_once() {
+fn missing_namespace_is_reported_once() {
     let inside = |name: &str| map(name).replace("}", ", namespace: shop}");
     check(
         &[("a.yaml", &inside("a")), ("b.yaml", &inside("b"))],
@@ -109,7 +109,7 @@ fn a_missing_namespace_is_told_once() {
 /// Kubernetes ignores the namespace of a cluster-wide object, and kompose writes Namespaces with
 /// one.
 #[test]
-fn what_is_in_no_namespace_may_name_one() {
+fn namespace_field_of_a_cluster_scoped_object_is_ignored() {
     let namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, namespace: shop}\n";
     check(
         &[("a.yaml", namespace)],
@@ -120,7 +120,7 @@ fn what_is_in_no_namespace_may_name_one() {
 }
 
 #[test]
-fn custom_kinds_may_be_of_a_group_of_kubernetes_projects() {
+fn crd_may_define_a_group_under_x_k8s_io() {
     let group = |text: &str| text.replace("fruit.example", "fruit.x-k8s.io");
     let plum =
         group("apiVersion: fruit.example/v1\nkind: Plum\nmetadata: {name: a}\nspec: {grams: 1}\n");
@@ -146,7 +146,7 @@ fn custom_kinds_may_be_of_a_group_of_kubernetes_projects() {
 /// Values are read as in Kubernetes: `base64 FILE` breaks its lines, and a quoted text may end on a
 /// later line.
 #[test]
-fn broken_lines_change_no_value() {
+fn line_wrapped_base64_and_quoted_strings_parse_as_in_kubernetes() {
     let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata:\n  a: |\n    aGVs\n    bG8=\n  \
                   b: \"aGVs\\r\\nbG8=\"\n";
     let quoted = format!("{}data:\n  list: '[\n  ]'\n  more: \"a # b\n\n  c\"\n", map("q"));
@@ -162,7 +162,7 @@ fn broken_lines_change_no_value() {
 }
 
 #[test]
-fn text_where_base64_belongs_is_told_the_way_out() {
+fn invalid_base64_in_a_secret_suggests_string_data() {
     let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata:\n  user: admin\n  word: s3cr3t!\n";
     check(
         &[("s.yaml", secret)],
@@ -176,7 +176,7 @@ fn text_where_base64_belongs_is_told_the_way_out() {
 /// What must not happen: a file from Windows that is refused, or an invisible mistake without an
 /// explanation.
 #[test]
-fn a_file_is_read_however_it_is_saved() {
+fn utf16_files_are_read_and_invisible_characters_are_explained() {
     let text = map("a").replace('\n', "\r\n");
     let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -201,7 +201,7 @@ fn a_file_is_read_however_it_is_saved() {
 }
 
 #[test]
-fn a_generator_says_that_git_has_only_a_pointer() {
+fn generator_warns_about_git_lfs_pointer_files() {
     let pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:0\nsize 3\n";
     let build = "configMapGenerator: [{name: geo, files: [cities.bin]}]\n";
     check(

@@ -228,7 +228,7 @@ mod tests {
 
     /// Everybody who can commit chooses subjects, names and messages.
     #[test]
-    fn what_is_written_stays_text_and_stays_in_its_room() {
+    fn svg_text_is_escaped_and_truncated_to_fit() {
         let mut canvas = Canvas::default();
         let name = "</text><script>alert(1)</script>\u{1b}&\"";
         canvas.text((1, 2), 1000, &[(Font::Plain, name)]);

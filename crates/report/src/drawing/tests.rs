@@ -57,7 +57,7 @@ fn shown(name: &str, svg: String) -> String {
 
 /// The manual shows this drawing; `UPDATE_EXPECT=1` writes it again.
 #[test]
-fn a_drawing_names_what_has_a_fault_first() {
+fn cluster_svg_lists_unhealthy_workloads_first() {
     let mut cluster = Cluster::web();
     let branches = shown("tree.svg", tree_svg(&tree(cluster.state.view())));
     for text in ["shop/web-1-1", "web.yaml", "9f8e7d6", "Deployment · 2/2 Complete"] {
@@ -96,7 +96,7 @@ fn a_drawing_names_what_has_a_fault_first() {
 
 /// What must not happen: a file of megabytes in each commit of the status branch.
 #[test]
-fn a_drawing_of_a_large_cluster_is_small() {
+fn svg_of_a_large_cluster_is_bounded_in_size() {
     let mut cluster = Cluster::web();
     for number in 0..1200 {
         let problem = (number % 97 == 5).then_some("ProgressDeadlineExceeded");

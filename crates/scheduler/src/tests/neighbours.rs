@@ -49,7 +49,7 @@ fn with(mut objects: Vec<Value>, more: Vec<Value>) -> Vec<Value> {
 }
 
 #[test]
-fn pods_go_where_their_friends_are() {
+fn required_pod_affinity_colocates_pods() {
     let friend = || with(zones(), vec![on("c", "db", json!({ "app": "db" }), json!({}))]);
     let near = |key| pod("p", required("podAffinity", term("db", key)));
     check(friend(), near(ZONE), expect!["c"]);
@@ -71,7 +71,7 @@ fn pods_go_where_their_friends_are() {
 }
 
 #[test]
-fn pods_stay_away_from_each_other() {
+fn required_pod_anti_affinity_separates_pods() {
     let one = || with(zones(), vec![on("a", "web", json!({ "app": "web" }), json!({}))]);
     let apart = |key| pod("p", required("podAntiAffinity", term("web", key)));
     check(one(), apart(ZONE), expect!["c"]);
@@ -103,7 +103,7 @@ fn pods_stay_away_from_each_other() {
 }
 
 #[test]
-fn namespaces_are_named_or_selected() {
+fn pod_affinity_honors_namespaces_and_namespace_selector() {
     let namespace = |name: &str, team: &str| {
         json!({ "apiVersion": "v1", "kind": "Namespace",
             "metadata": { "name": name, "labels": { "team": team } } })
@@ -129,7 +129,7 @@ fn namespaces_are_named_or_selected() {
 
 /// `matchLabelKeys` select the pods of the same version, `mismatchLabelKeys` all others.
 #[test]
-fn label_keys_take_the_values_of_the_pod() {
+fn match_and_mismatch_label_keys_use_the_labels_of_the_incoming_pod() {
     let objects = || {
         let web = |at: &str, version: &str| {
             on(at, &format!("w{version}"), json!({ "app": "web", "version": version }), json!({}))
@@ -146,7 +146,7 @@ fn label_keys_take_the_values_of_the_pod() {
 }
 
 #[test]
-fn preferences_of_both_sides_count() {
+fn affinity_of_incoming_and_existing_pods_is_scored() {
     let friend = |spec: Value| with(zones(), vec![on("c", "db", json!({ "app": "db" }), spec)]);
     for name in ["p", "q", "r", "s"] {
         let near = preferred("podAffinity", 100, term("db", HOST));
@@ -181,7 +181,7 @@ fn running(at: &[&str]) -> Vec<Value> {
 }
 
 #[test]
-fn a_constraint_bounds_the_skew() {
+fn topology_spread_constraint_enforces_max_skew() {
     let objects = |at: &[&str]| with(zones(), running(at));
     check(objects(&["a"]), web(spread(ZONE, 1, json!({}))), expect!["c"]);
     check(objects(&["a", "c", "c"]), web(spread(HOST, 1, json!({}))), expect!["b"]);
@@ -224,7 +224,7 @@ fn merged(mut one: Value, other: Value) -> Value {
 
 /// With a policy that honors taints, a zone whose nodes the pod does not tolerate does not count.
 #[test]
-fn taints_count_when_asked() {
+fn node_taints_policy_honor_excludes_tainted_nodes_from_the_skew() {
     let objects = || {
         let taint = json!({ "spec": { "taints": [{ "key": "k", "effect": "NoSchedule" }] } });
         let nodes = vec![zoned("a", "x"), merged(zoned("c", "y"), taint)];
@@ -243,7 +243,7 @@ fn taints_count_when_asked() {
 
 /// Pods of one owner without constraints go to different nodes, and preferably to different zones.
 #[test]
-fn pods_of_one_workload_are_spread_softly() {
+fn pods_of_one_owner_are_spread_by_default() {
     let owned = |mut pod: Value| {
         pod["metadata"]["ownerReferences"] = json!([{ "apiVersion": "apps/v1",
             "kind": "ReplicaSet", "name": "web", "uid": "web", "controller": true }]);

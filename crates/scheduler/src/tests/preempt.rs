@@ -46,7 +46,7 @@ fn check(objects: Vec<Value>, new_pod: Value, expect: Expect) {
 }
 
 #[test]
-fn only_as_many_as_needed_and_only_of_lower_priority() {
+fn preemption_evicts_only_as_many_lower_priority_pods_as_needed() {
     let full = || {
         vec![
             node("a", "2", json!({})),
@@ -68,7 +68,7 @@ fn only_as_many_as_needed_and_only_of_lower_priority() {
 /// The order of preference: pods of the lowest priority, then the fewest pods, then those that ran
 /// for the shortest time.
 #[test]
-fn the_node_where_it_hurts_least() {
+fn preemption_picks_the_node_with_the_least_disruption() {
     let two = |a: Vec<Value>, b: Vec<Value>| {
         let nodes = vec![node("a", "2", json!({})), node("b", "2", json!({}))];
         nodes.into_iter().chain(a).chain(b).collect::<Vec<_>>()
@@ -89,14 +89,14 @@ fn the_node_where_it_hurts_least() {
 
 /// No pod is evicted from a node that would refuse the new pod anyway.
 #[test]
-fn evictions_that_would_not_help_are_not_made() {
+fn no_pod_is_preempted_on_a_node_that_would_still_not_fit() {
     let cordoned = json!({ "spec": { "unschedulable": true } });
     let objects = vec![node("a", "2", cordoned), on("a", "low", 1, "2", 0)];
     check(objects, asking(10, "1"), expect!["no room"]);
 }
 
 #[test]
-fn budgets_are_kept_where_that_is_possible() {
+fn preemption_avoids_violating_pdbs_when_possible() {
     let objects = || {
         vec![
             node("a", "2", json!({})),
@@ -123,7 +123,7 @@ fn budgets_are_kept_where_that_is_possible() {
 
 /// A new pod may wait for the room of a terminating pod; that room is given only once.
 #[test]
-fn who_leaves_already_makes_room_once() {
+fn capacity_of_a_terminating_pod_is_given_to_only_one_preemptor() {
     let mut leaving = on("a", "leaving", 1, "1", 0);
     leaving["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     let objects = vec![node("a", "2", json!({})), leaving, on("a", "low", 1, "1", 0)];
@@ -137,7 +137,7 @@ fn who_leaves_already_makes_room_once() {
 
 /// Evicting the pod that uses a host port frees the port.
 #[test]
-fn a_port_is_freed() {
+fn preemption_frees_a_host_port() {
     let port = json!([{ "containerPort": 80, "hostPort": 80 }]);
     let mut holder = on("a", "holder", 1, "100m", 0);
     holder["spec"]["containers"][0]["ports"] = port.clone();
@@ -150,7 +150,7 @@ fn a_port_is_freed() {
 /// Running pods whose anti-affinity refuses the new pod are evicted too, and a trial leaves no
 /// trace in the cluster's data.
 #[test]
-fn a_neighbour_that_keeps_others_away_leaves() {
+fn preemption_evicts_pods_that_conflict_by_anti_affinity() {
     let apart = |app: &str| {
         json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [{
             "topologyKey": "kubernetes.io/hostname",

@@ -261,7 +261,7 @@ proptest! {
 
     /// A node accepts a pod exactly when the rules allow it, whatever was placed before.
     #[test]
-    fn the_rules_and_nothing_else_close_a_node(nodes in nodes(), pods in pods()) {
+    fn node_filtering_matches_the_reference_implementation(nodes in nodes(), pods in pods()) {
         let state = state(nodes.clone());
         let mut cluster = Cluster::of(state.view());
         let mut scene = Scene { nodes, pods: Vec::new() };
@@ -284,7 +284,7 @@ proptest! {
     /// A cluster that follows the changes of State equals one that is built anew, and assumed pods
     /// leave no trace.
     #[test]
-    fn following_is_reading_anew(changes in changes(), candidates in pods()) {
+    fn incrementally_updated_cache_equals_a_rebuilt_one(changes in changes(), candidates in pods()) {
         let mut state = state(vec![node("n0", "4", json!({})), node("n1", "4", json!({}))]);
         let mut kept = Cluster::of(state.view());
         for (number, change) in changes.into_iter().enumerate() {

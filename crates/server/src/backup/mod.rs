@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_again() {
+    fn backup_round_trips() {
         let bytes = backup().encode().unwrap();
         assert!(bytes.starts_with(b"mainstay backup 1 sha256:"));
         let read = Backup::read(&bytes).unwrap();
@@ -191,7 +191,7 @@ mod tests {
     /// Must not happen: a cluster begins from half a State, or from one that this release does not
     /// understand.
     #[test]
-    fn what_is_not_whole_or_too_new_is_refused() {
+    fn corrupt_foreign_or_newer_backup_is_rejected() {
         let bytes = backup().encode().unwrap();
         let why = |bytes: &[u8]| Backup::read(bytes).map(drop).unwrap_err();
         for end in [bytes.len() - 1, bytes.len() / 2, 20] {

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_goes_on_from_a_view_and_writes_again() {
+    async fn server_starts_from_restored_state_and_accepts_writes() {
         let dir = tempfile::tempdir().unwrap();
         let mut state = State::default();
         let commands = vec![Command::Configure(ClusterConfig::with_id("first")), put("a")];
@@ -228,7 +228,7 @@ mod tests {
 
     /// Must not happen: agents and clients take a cluster that lost changes for the one they know.
     #[tokio::test]
-    async fn a_loss_makes_another_cluster_and_an_undamaged_log_stays() {
+    async fn accepting_log_loss_changes_the_cluster_id_and_keeps_an_intact_log() {
         let dir = tempfile::tempdir().unwrap();
         let (node, views) = start(dir.path(), false).await.unwrap();
         node.init_single().await.unwrap();

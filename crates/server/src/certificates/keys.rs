@@ -306,7 +306,7 @@ mod tests {
     /// Must not happen: between two steps one server refuses a certificate or a token that another
     /// one makes, or who reads the Secret gets the keys.
     #[test]
-    fn servers_that_are_one_step_apart_accept_each_others_certificates_and_tokens() {
+    fn servers_one_rotation_step_apart_accept_each_others_certificates_and_tokens() {
         let (old, old_tokens) = (Ca::generate("a", NOW).unwrap(), TokenKey::generate().unwrap());
         let mut ahead = Server::new(&old, &old_tokens);
         let mut behind = Server::new(&old, &old_tokens);

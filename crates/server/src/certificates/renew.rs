@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_due_at_the_start_is_renewed_and_nothing_else() {
+    fn only_expiring_certificates_are_renewed_at_startup() {
         let dir = tempfile::tempdir().unwrap();
         let keys = KeyFiles::new(dir.path());
         let ca = Ca::generate("t", clock::now()).unwrap();
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_becomes_due_while_it_runs_is_renewed_then() {
+    async fn certificate_is_renewed_when_it_becomes_due_at_runtime() {
         let dir = tempfile::tempdir().unwrap();
         let keys = KeyFiles::new(dir.path());
         let ca = Ca::generate("t", clock::now()).unwrap();

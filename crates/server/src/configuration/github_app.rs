@@ -140,7 +140,7 @@ mod tests {
     use crate::mock_host::{MockHost, response};
 
     #[test]
-    fn the_api_belongs_to_the_host_of_the_repository() {
+    fn api_url_is_derived_from_the_repository_host() {
         for (repository, api) in [
             ("https://github.com/a/b.git", Some("https://api.github.com")),
             ("https://acme.ghe.com/a/b", Some("https://api.acme.ghe.com")),

@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_repository_on_this_machine_has_no_limit_by_default() {
+    fn status_pushes_are_rate_limited_by_default_only_for_remote_repositories() {
         for (text, limit) in [
             ("url: https://git.test/a", Some(6)),
             ("url: ssh://git.test/a", Some(6)),

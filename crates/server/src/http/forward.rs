@@ -178,7 +178,7 @@ mod tests {
 
     /// Must not happen: a follower reports "not written" for an entry that may have been written.
     #[test]
-    fn what_the_leader_says_of_an_entry_arrives() {
+    fn leader_proposal_errors_survive_forwarding() {
         let says = |error: ProposeError| {
             let answer = refusal(&error).into_response().status();
             let arrived = error_of(answer, &error.to_string(), 7);

@@ -387,7 +387,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_millis(200);
 
     #[tokio::test]
-    async fn a_connection_is_idle_when_nothing_is_answered_for_a_while() {
+    async fn connection_is_idle_after_a_period_without_active_requests() {
         let requests = RequestCount::default();
         let began = tokio::time::Instant::now();
         let watched = requests.begin();

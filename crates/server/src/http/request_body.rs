@@ -90,7 +90,7 @@ mod tests {
 
     /// Must not happen: a stream is reset while the client still sends.
     #[tokio::test]
-    async fn an_answer_that_reads_nothing_lets_the_asker_finish() {
+    async fn early_response_lets_the_client_finish_sending_its_body() {
         let (near, far) = tokio::io::duplex(1 << 16);
         let refuse = service_fn(|request: Request<Incoming>| async {
             drop(request.map(RequestBody::new));

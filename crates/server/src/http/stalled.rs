@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_peer_that_reads_nothing_is_given_up_and_one_that_reads_slowly_is_not() {
+    async fn write_times_out_for_a_stalled_peer_but_not_for_a_slow_one() {
         let (near, mut far) = duplex(8);
         let mut moving = Moving::new(near, Duration::from_millis(200));
         let reading = tokio::spawn(async move {

@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_as_prometheus_writes_them() {
+    fn prometheus_query_responses_are_parsed() {
         let text = r#"{"status":"success","data":{"resultType":"vector","result":[
             {"metric":{"pod":"web-1"},"value":[1700000000.1,"1.2346"]},
             {"metric":{"pod":"web-2"},"value":[1700000000.1,"NaN"]},
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_read_as_adapters_write_them() {
+    fn metrics_adapter_responses_are_parsed() {
         let text = r#"{"items":[{"describedObject":{"kind":"Pod","name":"web-1"},"value":"1500m"},
             {"metricName":"queue","value":"2k"},{"value":3}]}"#;
         let series = |pod: &str, milli| Series { pod: pod.to_owned(), milli };
@@ -241,7 +241,7 @@ mod tests {
 
     /// A real Prometheus that scrapes its own metrics under the name of a pod.
     #[tokio::test]
-    async fn prometheus_knows_the_metrics_of_pods() {
+    async fn pod_metrics_are_queried_from_a_real_prometheus() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let config = dir.path().join("prometheus.yml");
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_that_cannot_be_asked_is_refused() {
+    fn unsupported_prometheus_url_is_rejected() {
         let found = Prometheus::new("http://10.0.0.5:9090/prom/").unwrap();
         assert_eq!((found.address.as_str(), found.path.as_str()), ("10.0.0.5:9090", "/prom"));
         for wrong in ["https://10.0.0.5", "10.0.0.5:9090", "http://", ""] {

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_without_a_majority_behind_it_stops() {
+    fn server_stops_only_when_no_majority_shares_its_state() {
         assert_eq!(reason_to_stop(&vec![]), None);
         assert_eq!(reason_to_stop(&vec![peer(2, 7), peer(3, 7)]), None);
         assert_eq!(reason_to_stop(&vec![peer(2, 7), peer(3, 9)]), None, "the other one is wrong");
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_goes_on_until_its_state_differs() {
+    async fn consistency_check_repeats_until_the_state_diverges() {
         let rounds = AtomicU32::new(0);
         let ask = || {
             std::future::ready(match rounds.fetch_add(1, Ordering::SeqCst) {

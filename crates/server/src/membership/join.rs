@@ -508,7 +508,7 @@ mod tests {
     /// Must not happen: who has a token for nodes gets a certificate with which a machine can pass
     /// for a server.
     #[test]
-    fn a_node_has_no_name_by_which_servers_are_called() {
+    fn node_name_cannot_be_a_server_hostname_or_address() {
         let cluster = ClusterConfig::with_id("test");
         let servers = [host("10.0.0.1:6443"), host("k8s.example.org")];
         let calls = |name| calls_a_server(&NodeName::new(name), Some(&cluster), &servers);

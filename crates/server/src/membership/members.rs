@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_named_by_its_address_or_its_id() {
+    fn member_is_found_by_address_or_id() {
         let all = servers(&[0, 0, 0]);
         for name in ["10.0.0.2:6443", "10.0.0.2", "0000000000000002"] {
             assert_eq!(all.find(name).map(|m| m.id), Ok(2), "{name}");
@@ -311,7 +311,7 @@ mod tests {
     /// Must not happen: a change that leaves no majority, after which the members cannot be changed
     /// any more.
     #[test]
-    fn a_server_goes_when_the_others_can_go_on() {
+    fn member_removal_must_preserve_quorum() {
         let keeps = |silent: &[u64], id: usize| {
             let all = servers(silent);
             all.keeps(&all.all[id - 1].0)
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_at_another_address_replaces_the_silent_one_that_it_names() {
+    fn new_server_can_replace_a_named_unreachable_member() {
         let all = servers(&[0, 0, 99, 99]);
         let leaving = |id, address: &str, name: &str| {
             let (address, replaces) = (address.parse().unwrap(), Some(name.to_owned()));
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_moves_to_an_address_that_no_other_has() {
+    fn member_can_move_only_to_an_unused_address() {
         let all = servers(&[0, 0, 99]);
         assert_eq!(all.may_move(3, "10.0.0.9:6443"), Ok(()));
         assert!(all.may_move(3, "10.0.0.2:6443").unwrap_err().contains("is the address of"));
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_takes_the_place_of_a_silent_one_at_its_address() {
+    fn new_server_replaces_an_unreachable_member_at_the_same_address() {
         let all = servers(&[0, 0, 99]);
         let replaced = |id, address| all.replaced(id, address).map(|m| m.map(|m| m.id));
         assert_eq!(replaced(9, "10.0.0.4:6443"), Ok(None), "a new address");

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_differs_starts_and_keeps_the_settings_of_the_cluster() {
+    fn server_with_a_different_config_uses_cluster_settings_and_reports_the_mismatch() {
         let [one, two] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let first = Settings::open(one.path(), &file("writes: refuse")).unwrap();
         let second = Settings::open(two.path(), &file("")).unwrap();

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_search_finds_what_trying_every_order_finds() {
+    fn linearizability_search_agrees_with_brute_force() {
         let (mut rng, mut wrong) = (StdRng::seed_from_u64(1), 0);
         for _ in 0..3_000 {
             let mut history = history(&mut rng, 9);
@@ -265,7 +265,7 @@ mod tests {
 
     /// What must not happen: the search for an order that does not exist never ends.
     #[test]
-    fn a_long_history_with_many_lost_answers_is_judged() {
+    fn linearizability_check_terminates_on_long_histories_with_lost_responses() {
         let mut history = history(&mut StdRng::seed_from_u64(1), 600);
         assert!(is_explained(&history));
         let call = history.begin("a", Operation::Read);

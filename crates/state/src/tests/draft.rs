@@ -45,7 +45,7 @@ impl Bench {
 /// Must not happen: servers of two releases store two different objects, because one of them knows
 /// fewer fields, kinds or defaults.
 #[test]
-fn what_a_newer_release_merged_is_stored_as_it_is() {
+fn object_merged_by_a_newer_release_is_stored_unchanged() {
     let mut newer = web(1, "web").value();
     newer["spec"]["fromTheFuture"] = json!({ "replicas": 0, "empty": [] });
     newer["spec"].as_object_mut().unwrap().remove("revisionHistoryLimit");
@@ -64,7 +64,7 @@ fn what_a_newer_release_merged_is_stored_as_it_is() {
 }
 
 #[test]
-fn an_entry_whose_object_changed_meanwhile_does_nothing_and_is_made_again() {
+fn outdated_entry_has_no_effect_and_is_retried() {
     let mut bench = Bench::new();
     bench.put(&web(1, "web"));
     let note = config_map("note", "scaled");
@@ -88,7 +88,7 @@ fn an_entry_whose_object_changed_meanwhile_does_nothing_and_is_made_again() {
 }
 
 #[test]
-fn a_writer_that_always_comes_second_gets_through() {
+fn writer_that_always_conflicts_eventually_succeeds() {
     let mut bench = Bench::new();
     bench.put(&web(1, "web"));
     let mut draft = Draft::new(vec![write(vec![put(&web(2, "web"), Expect::Any)])]);
@@ -103,7 +103,7 @@ fn a_writer_that_always_comes_second_gets_through() {
 }
 
 #[test]
-fn a_commit_takes_the_newest_status_and_no_other_change_for_granted() {
+fn commit_tolerates_concurrent_status_updates_but_no_other_changes() {
     let mut bench = Bench::new();
     bench.done(adopt('a', None, &[web(1, "web")], 0, 1));
     let late = bench.entry_of(adopt('b', Some('a'), &[web(2, "web")], 0, 1));
@@ -122,7 +122,7 @@ fn a_commit_takes_the_newest_status_and_no_other_change_for_granted() {
 
 /// Must not happen: a change that one release refuses is stored by another.
 #[test]
-fn the_proposer_decides_what_may_not_change() {
+fn immutable_fields_are_validated_by_the_proposer() {
     let mut bench = Bench::new();
     bench.done(adopt('a', None, &[web(1, "web")], 0, 1));
     let other = web(1, "other");
@@ -135,7 +135,7 @@ fn the_proposer_decides_what_may_not_change() {
 }
 
 #[test]
-fn no_object_of_a_built_in_kind_is_merged_where_it_is_applied() {
+fn unmerged_built_in_objects_are_rejected_at_apply_time() {
     let mut bench = Bench::new();
     let (node, labels, status) = (NodeName::new("n1"), Default::default(), json!({}));
     let unmerged = [
@@ -152,7 +152,7 @@ fn no_object_of_a_built_in_kind_is_merged_where_it_is_applied() {
 
 /// During an update, entries and snapshots stay readable for servers of the older release.
 #[test]
-fn nothing_newer_is_written_than_all_servers_read() {
+fn entries_and_snapshots_use_a_version_that_all_servers_can_read() {
     let written = |state: &State| {
         serde_json::from_slice::<Value>(&state.to_snapshot()).unwrap()["version"].clone()
     };

@@ -67,7 +67,7 @@ fn pack(text: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_client_is_understood() {
+fn recorded_client_frames_are_decoded() {
     check(
         &recorded(),
         expect![[r#"
@@ -100,7 +100,7 @@ fn a_client_is_understood() {
 }
 
 #[test]
-fn it_does_not_matter_where_the_bytes_are_cut() {
+fn decoding_is_independent_of_chunk_boundaries() {
     let whole = lines(&Decoder::default().receive(&recorded()).unwrap());
     for size in 1..40 {
         let mut decoder = Decoder::default();
@@ -113,7 +113,7 @@ fn it_does_not_matter_where_the_bytes_are_cut() {
 }
 
 #[test]
-fn what_breaks_the_rules_ends_the_connection() {
+fn protocol_violations_close_the_connection() {
     let empty = pack(&[0; 4]);
     check(&hex("8002000100000000"), expect!["SPDY version 2 is not spoken here, only 3.1"]);
     check(&hex("80030001ffffffff"), expect!["a frame of type 1 is too large"]);
@@ -128,7 +128,7 @@ fn what_breaks_the_rules_ends_the_connection() {
 }
 
 #[test]
-fn streams_are_counted() {
+fn streams_over_the_limit_are_refused() {
     // A client compresses all headers of a connection in one stream.
     let mut packer = Compress::new(Compression::best(), true);
     packer.set_dictionary(&dictionary()).unwrap();
@@ -148,7 +148,7 @@ fn streams_are_counted() {
 }
 
 #[test]
-fn answers_are_what_a_client_reads() {
+fn encoder_produces_valid_spdy_frames() {
     let mut encoder = Encoder::default();
     let stream = StreamId(3);
     let first = encoder.reply(stream);
@@ -182,7 +182,7 @@ fn answers_are_what_a_client_reads() {
 
 proptest! {
     #[test]
-    fn no_bytes_break_it_and_it_keeps_little(
+    fn arbitrary_bytes_do_not_panic_and_the_buffer_is_bounded(
         begun in 0..4usize,
         parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..64), 0..32),
     ) {
@@ -208,7 +208,7 @@ proptest! {
     }
 
     #[test]
-    fn headers_of_all_kinds_go_through(
+    fn arbitrary_headers_are_decoded(
         pairs in prop::collection::vec(("[a-z:-]{1,20}", "[ -~]{0,40}"), 0..20),
     ) {
         let string = |text: &str| {

@@ -137,7 +137,7 @@ mod tests {
     /// What must not happen: a file that nobody changed changes the cluster, or names a default
     /// that is not the default.
     #[test]
-    fn the_files_mean_the_defaults_and_name_them() {
+    fn generated_config_files_document_and_equal_the_defaults() {
         let [(_, server), (_, agent)] = files();
         let usual = serde_json::to_value(ServerConfig::default()).unwrap();
         assert_eq!(values::<ServerConfig>(&server), usual);

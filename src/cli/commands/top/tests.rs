@@ -124,7 +124,7 @@ fn each_list_fits_its_terminal() {
 }
 
 #[test]
-fn keys_choose_lines_and_ask_about_them() {
+fn key_presses_select_rows_and_open_why_and_log_views() {
     let mut pods = screen(List::Pods);
     assert_eq!(press(&mut pods, "j"), Effect::Nothing);
     let (object, namespace) = ("pod/web-1-2".to_owned(), "shop".to_owned());
@@ -155,7 +155,7 @@ fn keys_choose_lines_and_ask_about_them() {
 }
 
 #[test]
-fn a_filter_and_an_order_stay_when_lines_change() {
+fn filter_and_sort_order_persist_when_rows_change() {
     let mut pods = screen(List::Pods);
     press(&mut pods, "/PEND");
     assert_eq!(pods.visible().len(), 1);
@@ -172,7 +172,7 @@ fn a_filter_and_an_order_stay_when_lines_change() {
 }
 
 #[test]
-fn a_log_is_followed_at_its_end_and_stays_where_it_is_read() {
+fn log_view_follows_the_tail_unless_scrolled_up() {
     let mut pods = screen(List::Pods);
     press(&mut pods, "l");
     let lines = |range: std::ops::Range<usize>| range.map(|n| n.to_string()).collect();

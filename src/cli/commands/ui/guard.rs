@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_browser_of_the_user_gets_in() {
+    fn request_with_the_key_or_session_cookie_is_allowed() {
         assert_eq!(validate("/?key=s3cret", &[HOST]), Verdict::Enter);
         assert_eq!(validate("/ui/", &[HOST, COOKIE]), Verdict::Forward);
         assert_eq!(validate("/ui/", &[("host", "127.0.0.1:8001"), COOKIE]), Verdict::Forward);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_of_other_users_stay_out() {
+    fn request_without_a_valid_key_or_cookie_is_rejected() {
         assert!(is_refused("/ui/", &[HOST]));
         assert!(is_refused("/?key=wrong", &[HOST]) && is_refused("/?key=", &[HOST]));
         assert!(is_refused("/mainstay/v1/status?key=s3cret", &[HOST]), "only to enter");
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_stay_out() {
+    fn cross_site_and_dns_rebinding_requests_are_rejected() {
         assert!(is_refused("/ui/", &[("host", "evil.example:8001"), COOKIE]), "DNS rebinding");
         assert!(is_refused("/?key=s3cret", &[("host", "127.0.0.1:8002")]), "another port");
         assert!(is_refused("/ui/", &[COOKIE]), "no host");

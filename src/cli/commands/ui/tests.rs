@@ -62,7 +62,7 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)]) -> Answer {
 }
 
 #[tokio::test]
-async fn the_page_goes_on_at_another_server_and_only_for_its_user() {
+async fn ui_proxy_requires_its_cookie_and_fails_over_to_another_server() {
     let folder = Folder::new();
     let (second, _serving) = folder.serve(server("second", None)).await;
     let (first, serving) = folder.serve(server("first", Some(&second))).await;

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_archive_is_private_and_a_sealed_one_needs_its_key_and_its_end() {
+    async fn archive_is_mode_0600_and_decryption_needs_the_key_and_the_whole_file() {
         let dir = tempfile::tempdir().unwrap();
         let (file, key) = (dir.path().join("db.tar"), dir.path().join("backup.key"));
         let (text, recipient) = sops::generate("2026-01-31T09:30:00Z");
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_breaks_off_leaves_the_earlier_archive() {
+    fn interrupted_backup_keeps_the_previous_archive() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("db.tar");
         write(&b"earlier"[..], &file, &[]).unwrap();

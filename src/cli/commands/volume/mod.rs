@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_several_deleted_copies_the_user_chooses() {
+    fn choosing_among_several_deleted_copies_requires_an_id() {
         let line = |namespace: &str, folder: &str, deleted_at: Option<i64>| ClaimLine {
             namespace: namespace.to_owned(),
             claim: "data".to_owned(),

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_ages_until_it_is_stale_and_then_gone() {
+    fn cached_answer_becomes_stale_and_then_expires() {
         let mut cache = Cache::default();
         cache.put(Lookup::new("Example.ORG.", 1), answer(40), 60, at(100));
         let lookup = Lookup::new("example.org", 1);

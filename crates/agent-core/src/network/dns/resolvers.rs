@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_belongs_to_its_longest_domain() {
+    fn longest_matching_domain_selects_the_upstream() {
         let resolvers = Resolvers::from(vec![resolver(1)])
             .with_domain("Corp.Example.", vec![resolver(2)])
             .and_then(|all| all.with_domain("lab.corp.example", vec![resolver(3)]))
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_domain_says_how_to_mend_it() {
+    fn invalid_stub_domain_error_has_a_hint() {
         let with = |domain: &str, resolvers| Resolvers::default().with_domain(domain, resolvers);
         for domain in ["", ".", ".corp", "corp..example", "*.corp.example", "corp example"] {
             let error = with(domain, vec![resolver(1)]).unwrap_err();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_resolver_delays_one_question() {
+    fn unresponsive_upstream_is_deprioritized_and_retried_periodically() {
         let at = |seconds: i64| Timestamp(seconds * 1_000);
         let (one, two, three) = (resolver(1), resolver(2), resolver(3));
         let all = [one, two, three];

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_name_of_a_search_leads_to_the_others() {
+    fn first_search_path_name_expands_to_the_remaining_candidates() {
         let db = json!({"metadata": {"name": "db", "namespace": "shop"},
             "spec": {"clusterIP": "None"}});
         let zone = Zone::new("cluster.local", &[serde_json::from_value(db).unwrap()], []);

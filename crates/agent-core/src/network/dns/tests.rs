@@ -69,7 +69,7 @@ fn check(questions: &[(&str, Question)], expect: Expect) {
 use Question::{A, Aaaa, Other, Ptr, Srv};
 
 #[test]
-fn services() {
+fn cluster_ip_service_records() {
     check(
         &[
             ("web.shop.svc.cluster.local.", A),
@@ -119,7 +119,7 @@ fn services() {
 
 /// A Service has records of the families that it has.
 #[test]
-fn ipv6() {
+fn service_records_follow_its_ip_families() {
     let service = |name: &str, ips: &[&str]| -> Service {
         let spec = json!({"clusterIP": ips[0], "clusterIPs": ips,
             "ports": [{"name": "http", "port": 80}]});
@@ -202,7 +202,7 @@ fn ipv6() {
 }
 
 #[test]
-fn headless() {
+fn headless_service_records() {
     check(
         &[
             ("db.shop.svc.cluster.local", A),
@@ -240,7 +240,7 @@ fn headless() {
 }
 
 #[test]
-fn names_that_only_lead_to_others() {
+fn empty_non_terminals_return_nodata_and_unknown_names_nxdomain() {
     check(
         &[
             ("cluster.local", A),
@@ -274,7 +274,7 @@ fn names_that_only_lead_to_others() {
 }
 
 #[test]
-fn pods_and_addresses() {
+fn pod_address_and_ptr_records() {
     check(
         &[
             ("10-244-1-5.shop.pod.cluster.local", A),
@@ -311,7 +311,7 @@ fn pods_and_addresses() {
 }
 
 #[test]
-fn outside_names_are_for_the_resolvers_of_the_node() {
+fn upstreams_default_to_the_node_resolv_conf() {
     let node = "# made by hand\nnameserver 10.244.1.1\nnameserver 192.0.2.1\nnameserver x\n\
         search corp.example . lab.example\noptions edns0\nnameserver 2001:db8::1\n";
     let server = Ipv4Addr::new(10, 244, 1, 1);
@@ -325,7 +325,7 @@ fn outside_names_are_for_the_resolvers_of_the_node() {
 proptest::proptest! {
     /// Every question has an answer, which does not depend on upper or lower case.
     #[test]
-    fn any_name_is_answered(name in "([a-z0-9_-]{0,8}\\.){0,7}(cluster\\.local|in-addr\\.arpa|svc)?\\.?") {
+    fn any_name_gets_a_case_insensitive_answer(name in "([a-z0-9_-]{0,8}\\.){0,7}(cluster\\.local|in-addr\\.arpa|svc)?\\.?") {
         let zone = zone();
         for question in [A, Srv, Ptr, Other] {
             let upper = name.to_ascii_uppercase();
@@ -368,7 +368,7 @@ proptest::proptest! {
 }
 
 #[test]
-fn kube_dns_names_the_resolver_unless_a_service_has_the_name() {
+fn kube_dns_resolves_to_the_node_resolver_unless_the_service_exists() {
     let name = "kube-dns.kube-system.svc.cluster.local";
     let is_at = |zone: Zone, ip: &str| {
         let answer = zone.with_resolver([10, 244, 1, 1].into()).answer(name, Question::A);

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_asks_the_next_ready_one() {
+    fn fallback_dns_server_is_the_next_ready_node() {
         let other = |own, ready: &[u8]| servers(own, ready, false).other.map(|ip| ip.octets()[2]);
         assert_eq!(
             [other(1, &[0, 3, 4]), other(4, &[0, 3]), other(1, &[])],
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopping_node_leads_both_resolvers_to_the_other() {
+    fn stopping_node_redirects_both_dns_addresses_to_its_fallback() {
         let udp = |ready: &[u8], is_stopping| {
             let facts = Facts { name_servers: servers(1, ready, is_stopping), ..facts() };
             let rules = [translations(&facts), exemptions(&facts)].concat();

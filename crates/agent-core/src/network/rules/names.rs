@@ -40,7 +40,7 @@ mod tests {
 
     /// Chain names that every kubeadm cluster has.
     #[test]
-    fn equals_kube_proxy() {
+    fn chain_names_match_kube_proxy() {
         let chain = |name, protocol| hashed("KUBE-SVC-", &[name, protocol]);
         assert_eq!(chain("default/kubernetes:https", "tcp"), "KUBE-SVC-NPX46M4PTMTKRN6Y");
         assert_eq!(chain("kube-system/kube-dns:dns", "udp"), "KUBE-SVC-TCOU7JCQXEZGVUNU");
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_cannot_leave_its_quotes() {
+    fn rule_comments_are_sanitized_and_truncated() {
         assert_eq!(in_comment("shop/web:http"), "shop/web:http");
         assert_eq!(in_comment("a\"\n-A INPUT -j ACCEPT\\"), "a__-A_INPUT_-j_ACCEPT_");
         assert_eq!(in_comment(&"x".repeat(999)).len(), COMMENT_CHARS_MAX);

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_news_count_and_each_policy_gets_them() {
+    fn reject_counter_deltas_are_added_to_each_policy() {
         let line = |count: u64, policies: &str| {
             format!(
                 "*filter\n:KUBE-FORWARD - [0:0]\n[{count}:60] -A KUBE-POD-X -p tcp -m comment \

@@ -82,7 +82,7 @@ fn web() -> Service {
 }
 
 #[test]
-fn nothing() {
+fn base_ruleset_without_services() {
     expect![[r#"
         *raw
         :KUBE-PODS - [0:0]
@@ -189,7 +189,7 @@ fn the_last_endpoints_serve_while_they_drain() {
 }
 
 #[test]
-fn local_policies() {
+fn local_traffic_policies_use_only_local_endpoints() {
     let local = service(
         "local",
         json!({"clusterIP": "10.96.0.30", "type": "NodePort", "externalTrafficPolicy": "Local",
@@ -273,7 +273,7 @@ fn a_service_with_too_many_addresses_and_ports_gets_no_outside_rules() {
 }
 
 #[test]
-fn addresses_outside_the_cluster() {
+fn load_balancer_and_external_ip_rules() {
     let here = slice("lb", "", 8080, &["10.244.1.5@n1"]);
     check(
         &[balanced("Cluster")],
@@ -360,7 +360,7 @@ fn headless_and_external_names_have_no_rules() {
 }
 
 #[test]
-fn node_port_addresses_narrow() {
+fn node_port_addresses_restrict_node_ports() {
     let narrow = Facts { node_port_addresses: vec!["192.168.0.0/16".parse().unwrap()], ..facts() };
     let rules = build(&narrow, [], []).rules;
     expect![[r#"
@@ -377,7 +377,7 @@ fn node_port_addresses_narrow() {
 }
 
 #[test]
-fn a_change_loads_the_changed_chains_only() {
+fn diff_contains_only_changed_chains() {
     let before = build(&facts(), &[web()], &[slice("web", "http", 8080, &["10.244.2.7@n2"])]);
     let after = build(
         &facts(),
@@ -508,7 +508,7 @@ proptest::proptest! {
     /// The rules have no character with a special meaning for a shell or iptables, whatever the
     /// name of the Service.
     #[test]
-    fn names_cannot_carry_rules(name in "\\PC{0,40}", port in "\\PC{0,20}") {
+    fn service_names_cannot_inject_rules(name in "\\PC{0,40}", port in "\\PC{0,20}") {
         let odd = service(&name, json!({"clusterIP": "10.96.0.9", "ports": [{"name": port, "port": 1, "nodePort": 30001}]}));
         let text = build(&facts(), [&odd], []).rules.to_restore();
         let plain = |c: char| c.is_ascii_alphanumeric() || " \n*:[]-_./,!\"".contains(c);

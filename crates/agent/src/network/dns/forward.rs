@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_old_answer_is_better_than_none() {
+    async fn stale_answer_is_served_when_the_upstream_is_unresponsive() {
         let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let resolvers = [silent.local_addr().unwrap()];
         let context = Arc::<Context>::default();

@@ -94,7 +94,7 @@ mod tests {
     use super::{super::answer::NameServer, *};
 
     #[test]
-    fn an_answer_is_for_one_client_and_one_second() {
+    fn recent_answer_is_cached_per_client_for_one_second() {
         let server = NameServer::new(Resolvers::default(), Arc::default(), Duration::ZERO);
         let mut recent = server.recent_answers();
         let (now, client, other) = (recent.begun, [10, 244, 1, 5].into(), [10, 244, 1, 6].into());

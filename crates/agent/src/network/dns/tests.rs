@@ -169,7 +169,7 @@ fn count(context: &Context, source: &str, result: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn a_resolver_is_asked_once_for_each_name() {
+async fn upstream_is_queried_once_per_name() {
     let (resolver, context) = (TestResolver::start().await, Arc::<Context>::default());
     let dns = start(vec![resolver.address].into(), context.clone()).await;
     // Clients that wait at the same time share the question.
@@ -200,7 +200,7 @@ async fn a_resolver_is_asked_once_for_each_name() {
 }
 
 #[tokio::test]
-async fn a_long_answer_is_asked_for_over_tcp() {
+async fn truncated_response_is_retried_over_tcp() {
     let resolver = TestResolver::start().await;
     let dns = start(vec![resolver.address].into(), Arc::default()).await;
     let cut = ask(&dns, RecordType::A, "long.example.").await;
@@ -214,7 +214,7 @@ async fn a_long_answer_is_asked_for_over_tcp() {
 /// has what the last one would have, for IPv4 and IPv6 alike: musl takes a name for missing when
 /// one of both answers says so.
 #[tokio::test]
-async fn the_first_question_of_a_search_is_answered_with_its_end() {
+async fn first_search_path_query_returns_the_final_answer() {
     let (resolver, context) = (TestResolver::start().await, Arc::<Context>::default());
     let path = SearchPath::new([
         "shop.svc.cluster.local",
@@ -253,7 +253,7 @@ async fn the_first_question_of_a_search_is_answered_with_its_end() {
 }
 
 #[tokio::test]
-async fn a_repeated_question_notices_a_change_at_once() {
+async fn repeated_query_sees_a_zone_change_immediately() {
     let dns = start(Resolvers::default(), Arc::default()).await;
     for address in ["10.96.0.20", "10.96.0.21", "10.96.0.22"] {
         dns.set_zone(zone(address));
@@ -265,7 +265,7 @@ async fn a_repeated_question_notices_a_change_at_once() {
 }
 
 #[tokio::test]
-async fn a_stub_domain_has_resolvers_of_its_own() {
+async fn stub_domain_uses_its_own_upstreams() {
     let (general, corp) = (TestResolver::start().await, TestResolver::start().await);
     let resolvers = Resolvers::from(vec![general.address]);
     let resolvers = resolvers.with_domain("corp.example", vec![corp.address]).unwrap();
@@ -279,7 +279,7 @@ async fn a_stub_domain_has_resolvers_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_silent_resolver_costs_its_time_once() {
+async fn unresponsive_upstream_delays_only_the_first_query() {
     let (silent, resolver) = (silent_resolver(), TestResolver::start().await);
     let resolvers = vec![silent.local_addr().unwrap(), resolver.address];
     let context = Arc::<Context>::default();
@@ -300,7 +300,7 @@ async fn a_silent_resolver_costs_its_time_once() {
 
 /// glibc takes the answer for its whole search, and asks nothing more.
 #[test]
-fn the_c_library_finds_a_name_with_its_first_questions() {
+fn glibc_resolves_a_name_with_its_first_search_path_queries() {
     if std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() != 0) {
         testutil::skip(&testutil::test_name(), testutil::Missing::Setup, "needs root");
         return;

@@ -155,7 +155,7 @@ mod tests {
     /// The kernel adds what a message says to what a device has, unless flags say otherwise: an
     /// address that a node has lost must not stay with it.
     #[test]
-    fn messages_leave_nothing_of_what_was_before() {
+    fn wireguard_messages_remove_old_peers_and_replace_allowed_ips() {
         let peer = Peer {
             key: PublicKey([2; 32]),
             at: "10.0.0.2:9349".parse().unwrap(),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn many_nodes_take_several_messages() {
+    fn many_peers_are_split_across_netlink_messages() {
         let gone = (0..PEERS_MAX + 1).map(|_| PublicKey([1; 32])).collect();
         let change = Change { gone, ..Change::default() };
         assert_eq!(messages("podwg0", 9349, &change).len(), 2);
@@ -183,7 +183,7 @@ mod tests {
 
     /// The kernel of a machine without WireGuard answers, too.
     #[test]
-    fn the_kernel_knows_families_by_name() {
+    fn generic_netlink_family_is_resolved_by_name() {
         let socket = Socket::new(NETLINK_GENERIC).unwrap();
         socket.connect(&SocketAddr::new(0, 0)).unwrap();
         assert_eq!(family(&socket, "nlctrl").unwrap(), 0x10);

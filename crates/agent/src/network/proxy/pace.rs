@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_goes_at_once_and_a_burst_becomes_one() {
+    fn first_sync_is_immediate_and_later_changes_are_coalesced() {
         let mut pace = Pace::default();
         assert_eq!(pace.due(ms(0)), Some(Work::Check));
         pace.checked(ms(5));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_quiet_time_some_changes_need_not_wait() {
+    fn quiet_period_allows_a_burst_of_immediate_syncs() {
         let mut pace = Pace::default();
         pace.checked(ms(0));
         let at_once = std::iter::from_fn(|| {
@@ -139,7 +139,7 @@ mod tests {
 
     /// The host must accept packets to pods before the first rule sends any to them.
     #[test]
-    fn the_host_is_looked_at_before_anything_is_programmed() {
+    fn host_check_runs_before_the_first_sync() {
         let mut pace = Pace::default();
         pace.wanted();
         assert_eq!(pace.due(ms(0)), Some(Work::Check));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_wait_longer_until_something_new_is_wanted() {
+    fn failed_syncs_back_off_until_the_desired_state_changes() {
         let mut pace = Pace::default();
         pace.checked(ms(0));
         pace.wanted();
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nudge_brings_the_look_forward_but_not_too_often() {
+    fn requested_check_runs_early_but_is_rate_limited() {
         let mut pace = Pace::default();
         pace.checked(ms(0));
         pace.nudged();

@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn layers_stand_for_an_image_where_an_engine_shows_none() {
+    fn image_volume_falls_back_to_mounting_overlay_layers() {
         let image = BindMount { target: Some("/shown".into()), ..BindMount::default() };
         let stored = |name: &str, layers: &[(&str, &str)]| {
             let data = layers.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_a_file_server_is_mounted_by_the_engine() {
+    fn nfs_volume_is_mounted_by_docker() {
         let (volume, path) = ("photos".to_owned(), "/photos".to_owned());
         let at = |sub_path: &str| Mount {
             volume: volume.clone(),

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_containerd_image_store_is_in_the_folder_of_containerd() {
+    fn image_store_root_is_read_from_the_containerd_config() {
         let root = |driver: &str, socket: &str, config: &str| {
             let info = json!({"DriverStatus": [["driver-type", driver]],
                 "Containerd": {"Address": socket}});

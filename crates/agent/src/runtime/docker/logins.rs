@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_file_is_read_for_each_pull() {
+    async fn docker_config_is_read_for_each_pull() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.json");
         let found = for_image(&path, "reg.test/web").await;
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_helper_gets_the_registry_and_answers_with_a_login() {
+    async fn credential_helper_receives_the_registry_and_returns_a_login() {
         let dir = tempfile::tempdir().unwrap();
         let (script, program) = (dir.path().join("script"), dir.path().join("helper"));
         let answer = r#"printf '{"Username":"%s","Secret":"%s"}' "$1" "$(cat)""#;

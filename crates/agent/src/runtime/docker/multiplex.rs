@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn outputs_are_told_apart_wherever_the_stream_is_cut() {
+    fn stdout_and_stderr_are_demultiplexed_across_any_chunk_boundary() {
         let all = [frame(1, b"one"), frame(2, b"two"), frame(1, b""), frame(1, b"three")].concat();
         let whole = Ok(("onethree".to_owned(), "two".to_owned()));
         for at in 0..all.len() {
@@ -102,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_stream_is_refused() {
+    fn unframed_stream_is_rejected() {
         assert_eq!(outputs(&[b"/ # ls -l\r\n"]), Err(Error(b'/')));
     }
 
     proptest! {
         #[test]
-        fn no_bytes_break_it_and_it_keeps_less_than_a_head(parts: Vec<Vec<u8>>) {
+        fn arbitrary_bytes_do_not_panic_and_less_than_a_header_is_buffered(parts: Vec<Vec<u8>>) {
             let mut frames = Frames::default();
             for part in parts {
                 let length = part.len();

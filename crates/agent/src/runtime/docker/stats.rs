@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_cadvisors() {
+    fn cpu_and_working_set_are_computed_as_in_cadvisor() {
         let v1 = r#"{"cpu_stats": {"cpu_usage": {"total_usage": 1500000000}}, "memory_stats":
             {"usage": 9000, "stats": {"inactive_file": 1, "total_inactive_file": 4000}}}"#;
         let usage = convert(&stats(v1));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn details_are_read_from_both_versions_of_control_groups() {
+    fn detailed_stats_are_read_from_cgroup_v1_and_v2() {
         let v1 = r#"{"name": "/k8s_web", "cpu_stats": {"throttling_data": {"periods": 9,
             "throttled_periods": 2, "throttled_time": 500000000}},
             "memory_stats": {"usage": 90, "stats": {"total_rss": 40, "rss": 1, "total_cache": 50}},

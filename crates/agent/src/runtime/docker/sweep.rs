@@ -84,13 +84,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_appears_after_the_first_list_is_removed_too() {
+    async fn sweep_removes_containers_that_appear_after_the_first_list() {
         let (removed, problems) = check(&[&["a", "b"], &["c"], &[], &["d"], &[]], &[]).await;
         assert_eq!((removed.join(" "), problems), ("a b c d".to_owned(), vec![]));
     }
 
     #[tokio::test]
-    async fn it_ends_and_says_what_is_left() {
+    async fn sweep_terminates_and_reports_leftovers() {
         let (_, problems) = check(&[&["a"]], &["a"]).await;
         assert_eq!(problems.len(), 1);
         assert!(problems[0].starts_with("container a: "), "{problems:?}");

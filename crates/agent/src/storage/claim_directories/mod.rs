@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_found_again_and_go_when_told() {
+    fn claim_directories_persist_across_restarts_until_removed() {
         let dir = tempfile::tempdir().unwrap();
         let folders = ClaimDirectories::new(dir.path().join("volumes"));
         assert_eq!(folders.list().unwrap(), []);
@@ -406,7 +406,7 @@ mod tests {
 
     /// Must not happen: a database initialises itself in an empty folder after its disk was lost.
     #[test]
-    fn a_folder_that_had_data_is_never_created_again() {
+    fn lost_claim_directory_is_not_recreated_empty() {
         let dir = tempfile::tempdir().unwrap();
         let (folders, data) = (ClaimDirectories::new(dir.path()), folder("data", "u1"));
         let path = folders.prepare(&data, false).unwrap();
@@ -430,7 +430,7 @@ mod tests {
 
     /// Needs root, the tools and a kernel with quotas; other machines skip the test.
     #[test]
-    fn a_folder_is_held_to_its_size_where_the_kernel_can() {
+    fn project_quota_limits_directory_size_where_supported() {
         for make in [&["mkfs.ext4", "-q", "-O", "quota,project"][..], &["mkfs.xfs", "-q"]] {
             let dir = tempfile::tempdir().unwrap();
             let (image, at) = (dir.path().join("image"), dir.path().join("disk"));
@@ -492,7 +492,7 @@ mod tests {
 
     /// Only root can change the owner of files; other users skip the test.
     #[test]
-    fn a_group_gets_all_of_a_folder() {
+    fn fs_group_ownership_is_applied_recursively() {
         let dir = tempfile::tempdir().unwrap();
         let deep = dir.path().join("a/b");
         fs::create_dir_all(&deep).unwrap();

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_and_other_restores_wait_for_a_restore_and_the_old_data_go_to_the_trash() {
+    fn restore_blocks_pods_and_other_restores_and_trashes_the_old_data() {
         let (_dir, folders, restore) = filled();
         let data = folder("data", "u1");
         for refused in [

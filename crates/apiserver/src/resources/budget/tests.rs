@@ -74,7 +74,7 @@ fn check(state: &State, pod: &str, expect: &Expect) {
 }
 
 #[test]
-fn a_budget_is_spent_one_by_one() {
+fn eviction_decrements_disruptions_allowed() {
     let state = state(&[("keep", json!({ "minAvailable": 1 }), status(1, 2, 1))]);
     check(
         &state,
@@ -86,7 +86,7 @@ fn a_budget_is_spent_one_by_one() {
 }
 
 #[test]
-fn an_empty_budget_says_why() {
+fn exhausted_pdb_rejects_eviction_with_the_reason() {
     let state = state(&[("keep", json!({ "minAvailable": 2 }), status(0, 2, 2))]);
     check(
         &state,
@@ -99,7 +99,7 @@ fn an_empty_budget_says_why() {
 
 /// A budget that changed after it was counted allows no disruption yet.
 #[test]
-fn a_budget_that_was_not_counted_lets_nobody_go() {
+fn pdb_with_an_unobserved_generation_blocks_eviction() {
     let uncounted = json!({ "disruptionsAllowed": 5 });
     let state = state(&[("keep", json!({ "minAvailable": 1 }), uncounted)]);
     check(
@@ -112,7 +112,7 @@ fn a_budget_that_was_not_counted_lets_nobody_go() {
 }
 
 #[test]
-fn two_budgets_are_one_too_many() {
+fn pod_with_two_pdbs_cannot_be_evicted() {
     let budget = |name| (name, json!({ "minAvailable": 1 }), status(1, 2, 1));
     check(
         &state(&[budget("one"), budget("two")]),
@@ -125,7 +125,7 @@ fn two_budgets_are_one_too_many() {
 
 /// A pod that is not ready may go while enough others are, or always, as the policy says.
 #[test]
-fn what_is_not_ready_costs_nothing_when_the_policy_says_so() {
+fn unready_pod_eviction_follows_unhealthy_pod_eviction_policy() {
     let of = |spec: Value, status: Value| state(&[("keep", spec, status)]);
     check(&of(json!({ "minAvailable": 2 }), status(0, 2, 2)), "c", &expect!["free"]);
     check(
@@ -141,7 +141,7 @@ fn what_is_not_ready_costs_nothing_when_the_policy_says_so() {
 
 /// Two servers that read the same budget cannot both spend its last disruption.
 #[test]
-fn a_disruption_is_spent_once() {
+fn concurrent_evictions_cannot_share_the_last_disruption() {
     let mut state = state(&[("keep", json!({ "minAvailable": 1 }), status(1, 2, 1))]);
     let (first, second) = (spent(&state, "a").unwrap(), spent(&state, "b").unwrap());
     let done = apply(&mut state, 2, first.into_iter().collect());

@@ -57,7 +57,7 @@ fn read(object: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_write_to_what_git_owns_asks_for_what_it_changes_and_nothing_else() {
+async fn write_to_a_git_managed_object_commits_only_changed_fields() {
     let backend = Fake::committing(&shop());
     let dry = format!("{WEB}/scale?dryRun=All");
     check(
@@ -93,7 +93,7 @@ async fn a_write_to_what_git_owns_asks_for_what_it_changes_and_nothing_else() {
 
 /// What must not happen: a write that is repeated on top of another person's change.
 #[tokio::test]
-async fn why_there_was_no_commit_is_answered_and_not_tried_again() {
+async fn commit_failure_is_returned_to_the_client_and_not_retried() {
     let backend = Fake::committing(&shop());
     let problem = Problem {
         file: "apps/web.yaml".into(),
@@ -143,7 +143,7 @@ async fn patch(backend: &Arc<Fake>, path: &str, patch: Value) -> Value {
 /// What must not happen: a commit for fields that programs store in an object, or a program that
 /// does not find its fields again.
 #[tokio::test]
-async fn what_programs_keep_lives_with_the_object() {
+async fn managed_fields_and_finalizers_are_stored_but_not_committed() {
     let backend = Fake::committing(&shop());
     let at = format!("{SHOP}/configmaps/m");
     let apply = format!("{at}?fieldManager=helm");
@@ -185,7 +185,7 @@ async fn what_programs_keep_lives_with_the_object() {
 /// What must not happen: a commit for an object that belongs to another object, or that a program
 /// uses as a lock or record.
 #[tokio::test]
-async fn what_runs_or_serves_a_program_is_no_commit() {
+async fn owned_objects_locks_and_helm_records_are_not_committed() {
     let backend = Fake::committing(&shop());
     let owner = json!({ "apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u" });
     let with = |field: &str, value: Value| {

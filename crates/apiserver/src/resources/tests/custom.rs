@@ -76,7 +76,7 @@ async fn with_plums() -> Arc<Fake> {
 }
 
 #[tokio::test]
-async fn a_definition_is_served_at_once() {
+async fn new_crd_is_served_immediately() {
     let backend = demo();
     check(
         &backend,
@@ -126,7 +126,7 @@ async fn a_definition_is_served_at_once() {
 }
 
 #[tokio::test]
-async fn custom_objects_are_patched_but_not_strategically() {
+async fn custom_resources_support_all_patch_types_except_strategic_merge() {
     let backend = with_plums().await;
     reply(&backend, "POST", PLUMS, plum("a", json!({ "size": 1 }))).await;
     let at = format!("{PLUMS}/a");
@@ -171,7 +171,7 @@ async fn body_of(response: Response) -> String {
 }
 
 #[tokio::test]
-async fn status_scale_and_selectors_work_as_defined() {
+async fn crd_status_scale_and_field_selectors_work() {
     let backend = with_plums().await;
     reply(&backend, "POST", PLUMS, plum("a", json!({ "size": 1, "color": "red", "replicas": 2 })))
         .await;
@@ -200,7 +200,7 @@ async fn status_scale_and_selectors_work_as_defined() {
 }
 
 #[tokio::test]
-async fn a_definition_that_goes_takes_no_new_objects() {
+async fn terminating_crd_rejects_new_objects() {
     let backend = with_plums().await;
     reply(&backend, "POST", PLUMS, plum("a", json!({}))).await;
     check(
@@ -249,7 +249,7 @@ async fn a_quota_counts_custom_objects() {
 /// Validation rules refuse creations, updates, and updates of the status, with Kubernetes'
 /// messages.
 #[tokio::test]
-async fn rules_are_asked_of_every_write() {
+async fn crd_validation_rules_apply_to_create_update_and_status() {
     let backend = demo();
     let mut ruled = definition();
     let schema = &mut ruled["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
@@ -321,7 +321,7 @@ fn weighed(address: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_webhook_converts_between_the_versions_of_a_kind() {
+async fn conversion_webhook_converts_between_crd_versions() {
     const SECOND: &str = "/apis/fruit.example/v2/namespaces/demo/plums";
     let backend = demo();
     let made = reply(&backend, "POST", DEFINITIONS, weighed("https://hooks.test/weigh")).await;

@@ -138,7 +138,7 @@ async fn broken(server: &Front, path: &str, method: &str, operation: &Value) -> 
 }
 
 #[tokio::test]
-async fn every_operation_of_the_documents_is_served_in_every_form_they_name() {
+async fn every_openapi_operation_is_served_in_every_listed_media_type() {
     let server = everything();
     let (_, index) = get(&server, "/openapi/v3").await;
     let (mut wrong, mut count) = (Vec::new(), 0);
@@ -159,7 +159,7 @@ async fn every_operation_of_the_documents_is_served_in_every_form_they_name() {
 
 /// The verbs of discovery and the methods of both documents, by path.
 #[tokio::test]
-async fn the_documents_and_discovery_say_the_same() {
+async fn openapi_documents_and_discovery_agree() {
     let server = everything();
     let (_, old) = get(&server, "/openapi/v2").await;
     let (_, index) = get(&server, "/openapi/v3").await;

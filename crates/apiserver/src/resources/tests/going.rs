@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn finalizers_hold_an_object_until_they_are_gone() {
+async fn finalizers_block_deletion_until_removed() {
     let backend = demo();
     let mut held = map("a", "1");
     held["metadata"]["finalizers"] = json!(["example.com/f"]);
@@ -32,7 +32,7 @@ async fn finalizers_hold_an_object_until_they_are_gone() {
 }
 
 #[tokio::test]
-async fn what_an_object_owns_goes_the_way_that_is_asked_for() {
+async fn delete_honors_the_propagation_policy() {
     let backend = demo();
     for (name, policy, finalizer) in [
         ("f", "Foreground", Some("foregroundDeletion")),
@@ -88,7 +88,7 @@ async fn a_collection_is_deleted_by_its_selector() {
 }
 
 #[tokio::test]
-async fn a_pod_is_bound_once_and_stops_in_its_own_time() {
+async fn pod_binds_once_and_its_grace_period_can_only_shrink() {
     let backend = demo();
     reply(&backend, "POST", PODS, pod("p")).await;
     let binding = json!({
@@ -118,7 +118,7 @@ async fn a_pod_is_bound_once_and_stops_in_its_own_time() {
 }
 
 #[tokio::test]
-async fn an_eviction_deletes_the_pod_and_says_why() {
+async fn eviction_checks_the_name_and_deletes_the_pod() {
     let backend = demo();
     reply(&backend, "POST", PODS, pod("p")).await;
     let eviction = |name: &str| json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": name } });
@@ -132,7 +132,7 @@ async fn an_eviction_deletes_the_pod_and_says_why() {
 
 /// Policies judge changes, and deletions of one object and of many, in dry runs too.
 #[tokio::test]
-async fn policies_are_asked_of_every_write() {
+async fn admission_policies_apply_to_updates_deletes_and_dry_runs() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let group = "/apis/admissionregistration.k8s.io/v1";
@@ -186,7 +186,7 @@ async fn policies_are_asked_of_every_write() {
 
 /// Must not happen: the machine of a node that was deleted acts as the node all the same.
 #[tokio::test]
-async fn a_deleted_node_is_shut_out_and_its_user_hears_of_it() {
+async fn deleting_a_node_revokes_its_access_with_a_warning() {
     let backend = demo();
     let is_out = || {
         let view = backend.views.borrow().clone();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_list_has_its_kind_its_version_and_its_order() {
+async fn list_has_kind_resource_version_and_sorted_items() {
     let backend = demo();
     for name in ["b", "a", "c"] {
         reply(&backend, "POST", MAPS, map(name, "1")).await;
@@ -19,7 +19,7 @@ async fn a_list_has_its_kind_its_version_and_its_order() {
 }
 
 #[tokio::test]
-async fn a_list_is_read_page_by_page_as_it_was_at_first() {
+async fn paginated_list_reads_a_consistent_snapshot() {
     let backend = demo();
     for name in ["a", "b", "d", "e", "f"] {
         reply(&backend, "POST", MAPS, map(name, "1")).await;
@@ -43,7 +43,7 @@ async fn a_list_is_read_page_by_page_as_it_was_at_first() {
 }
 
 #[tokio::test]
-async fn a_page_that_is_too_old_says_how_to_go_on() {
+async fn expired_continue_token_returns_410_with_a_fresh_token() {
     let backend = demo();
     for name in ["a", "b", "c"] {
         reply(&backend, "POST", MAPS, map(name, "1")).await;
@@ -94,7 +94,7 @@ async fn a_page_expires_by_time() {
 }
 
 #[tokio::test]
-async fn versions_and_how_they_match() {
+async fn list_honors_resource_version_match() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let revision = backend.views.borrow().revision();
@@ -143,7 +143,7 @@ async fn versions_and_how_they_match() {
 }
 
 #[tokio::test]
-async fn a_version_that_is_yet_to_come_is_waited_for_and_then_refused() {
+async fn future_resource_version_times_out_as_too_large() {
     let backend = demo();
     let future = format!("{MAPS}?resourceVersion=99999999");
     let (code, status) = reply(&backend, "GET", &future, Value::Null).await;
@@ -153,7 +153,7 @@ async fn a_version_that_is_yet_to_come_is_waited_for_and_then_refused() {
 }
 
 #[tokio::test]
-async fn selectors_choose_by_labels_and_fields() {
+async fn lists_are_filtered_by_label_and_field_selectors() {
     let backend = demo();
     reply(&backend, "POST", MAPS, labelled("a", "web")).await;
     reply(&backend, "POST", MAPS, labelled("b", "db")).await;

@@ -101,7 +101,7 @@ fn read(path: &std::path::Path) -> Value {
 }
 
 #[tokio::test]
-async fn patches_are_answered_as_kubernetes_answered_them() {
+async fn patch_responses_match_those_recorded_from_kubernetes() {
     let folder = std::path::Path::new(ORACLE);
     let differences = read(&folder.join("differences.json"));
     let excused = differences["patch"].as_object().unwrap();
@@ -146,7 +146,7 @@ fn owners(object: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_apply_creates_conflicts_takes_by_force_and_gives_up() {
+async fn server_side_apply_creates_conflicts_forces_and_releases_fields() {
     let backend = demo();
     let both = json!({ "x": "1", "y": "1" });
     let (code, dry) =
@@ -182,7 +182,7 @@ async fn an_apply_creates_conflicts_takes_by_force_and_gives_up() {
 }
 
 #[tokio::test]
-async fn an_apply_names_its_manager_and_others_know_no_force() {
+async fn apply_requires_a_field_manager_and_other_patches_reject_force() {
     let backend = demo();
     let (code, refused) = applied(&backend, "", config_map(json!({}))).await;
     let text = "PatchOptions.meta.k8s.io \"\" is invalid: fieldManager: Required value: is \
@@ -199,7 +199,7 @@ async fn an_apply_names_its_manager_and_others_know_no_force() {
 
 /// A plain write records its program as the manager of each field; fields from Git have no manager.
 #[tokio::test]
-async fn every_write_keeps_the_books() {
+async fn every_write_updates_managed_fields() {
     let backend = demo();
     let made = |name: &str| format!("{MAPS}?fieldManager={name}");
     let (_, created) = reply(&backend, "POST", &made("one"), map("a", "1")).await;
@@ -226,7 +226,7 @@ async fn every_write_keeps_the_books() {
 
 /// Changes of a status have an entry of their own in `managedFields`.
 #[tokio::test]
-async fn a_status_has_books_of_its_own() {
+async fn status_has_its_own_managed_fields_entry() {
     let backend = demo();
     let (_, made) =
         reply(&backend, "POST", "/apis/apps/v1/namespaces/demo/deployments", deployment("web"))
@@ -251,7 +251,7 @@ async fn a_status_has_books_of_its_own() {
 
 /// Applying a Scale conflicts with the manager of `replicas`, and `force` takes the field over.
 #[tokio::test]
-async fn a_scale_is_applied_and_conflicts() {
+async fn applying_a_scale_conflicts_with_the_replicas_manager() {
     let backend = demo();
     let deployments = "/apis/apps/v1/namespaces/demo/deployments";
     reply(&backend, "POST", &format!("{deployments}?fieldManager=maker"), deployment("web")).await;
@@ -275,7 +275,7 @@ async fn a_scale_is_applied_and_conflicts() {
 }
 
 #[tokio::test]
-async fn fields_that_are_there_twice_are_told_or_refused() {
+async fn duplicate_fields_follow_the_field_validation_mode() {
     let backend = demo();
     let twice = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"},"data":{"a":"1","a":"2"}}"#;
     let send = async |query: &str| {
@@ -306,7 +306,7 @@ async fn fields_that_are_there_twice_are_told_or_refused() {
 
 /// A patch whose result is not an object is refused, and causes no panic.
 #[tokio::test]
-async fn patches_that_leave_no_object_are_refused() {
+async fn patch_producing_a_non_object_is_rejected() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let send = async |operations: Value| {
@@ -322,7 +322,7 @@ async fn patches_that_leave_no_object_are_refused() {
 
 /// Programs in Go send every field of an object along with its status, empty ones as null.
 #[tokio::test]
-async fn a_status_is_written_whatever_is_sent_of_the_rest() {
+async fn status_patch_ignores_an_invalid_spec() {
     let backend = demo();
     let path = "/apis/apps/v1/namespaces/demo/deployments";
     let (_, made) = reply(&backend, "POST", path, deployment("a")).await;

@@ -4,7 +4,7 @@ use super::*;
 
 /// The spec of a running pod changes through these two subresources only.
 #[tokio::test]
-async fn running_pods_take_containers_for_debugging_and_other_shares() {
+async fn ephemeral_containers_and_resize_subresources_update_running_pods() {
     let backend = demo();
     let mut sent = pod("p");
     sent["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1"}});

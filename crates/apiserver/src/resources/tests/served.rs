@@ -19,7 +19,7 @@ fn autoscaler() -> Value {
 }
 
 #[tokio::test]
-async fn an_object_is_written_and_read_in_either_shape() {
+async fn hpa_is_written_and_read_in_either_api_version() {
     let backend = demo();
     let share = "/spec/targetCPUUtilizationPercentage";
     let (code, made) = reply(&backend, "POST", V1, autoscaler()).await;
@@ -93,7 +93,7 @@ async fn ingresses_of_older_versions_are_served_with_a_warning() {
 }
 
 #[tokio::test]
-async fn a_watch_shows_changes_in_its_own_shape() {
+async fn watch_events_use_the_requested_api_version() {
     let backend = demo();
     reply(&backend, "POST", V1, autoscaler()).await;
     let from =
@@ -114,7 +114,7 @@ async fn a_watch_shows_changes_in_its_own_shape() {
 }
 
 #[tokio::test]
-async fn fields_are_selected_by_the_names_of_the_shape() {
+async fn field_selectors_use_the_field_names_of_the_requested_api_version() {
     let backend = demo();
     let event = |name: &str, about: &str| {
         json!({
@@ -140,7 +140,7 @@ async fn fields_are_selected_by_the_names_of_the_shape() {
 }
 
 #[tokio::test]
-async fn discovery_and_documents_know_both_shapes() {
+async fn discovery_and_openapi_list_both_hpa_versions() {
     let backend = demo();
     let (_, group) = reply(&backend, "GET", "/apis/autoscaling", Value::Null).await;
     assert_eq!(group["preferredVersion"]["version"], "v2");
@@ -185,7 +185,7 @@ fn request() -> Value {
 }
 
 #[tokio::test]
-async fn a_request_for_a_certificate_says_who_asks_and_is_approved_once() {
+async fn csr_records_its_requester_and_approval_is_final() {
     let backend = demo();
     let (code, made) = reply(&backend, "POST", REQUESTS, request()).await;
     assert_eq!(code, StatusCode::CREATED, "{made}");
@@ -226,7 +226,7 @@ async fn a_request_for_a_certificate_says_who_asks_and_is_approved_once() {
 }
 
 #[tokio::test]
-async fn a_job_finds_its_pods_by_its_uid() {
+async fn job_gets_a_controller_uid_selector() {
     let backend = demo();
     let job = json!({
         "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": "once" },
@@ -244,7 +244,7 @@ async fn a_job_finds_its_pods_by_its_uid() {
 }
 
 #[tokio::test]
-async fn how_a_server_is_is_found_out_and_never_stored() {
+async fn component_statuses_are_computed_and_read_only() {
     let backend = demo();
     let statuses = "/api/v1/componentstatuses";
     let table = "application/json;as=Table;v=v1;g=meta.k8s.io";
@@ -289,7 +289,7 @@ async fn how_a_server_is_is_found_out_and_never_stored() {
 
 /// Clients of Endpoints get a deprecation warning with every answer.
 #[tokio::test]
-async fn what_is_deprecated_says_so() {
+async fn endpoints_responses_carry_a_deprecation_warning() {
     let backend = demo();
     let endpoints = "/api/v1/namespaces/demo/endpoints";
     for (target, code) in [(endpoints.to_owned(), 200), (format!("{endpoints}/none"), 404)] {
@@ -305,7 +305,7 @@ async fn what_is_deprecated_says_so() {
 
 /// Every group version in discovery has an APIService.
 #[tokio::test]
-async fn what_discovery_lists_is_registered() {
+async fn discovery_lists_exactly_the_registered_group_versions() {
     let backend = demo();
     let (_, groups) = reply(&backend, "GET", "/apis", Value::Null).await;
     let versions = groups["groups"].as_array().unwrap().iter().flat_map(|group| {
@@ -327,7 +327,7 @@ async fn what_discovery_lists_is_registered() {
 }
 
 #[tokio::test]
-async fn what_the_cluster_keeps_for_itself_is_not_for_users_to_write() {
+async fn system_api_services_and_priority_classes_are_protected() {
     let backend = demo();
     let service = json!({
         "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
@@ -361,7 +361,7 @@ async fn what_the_cluster_keeps_for_itself_is_not_for_users_to_write() {
 }
 
 #[tokio::test]
-async fn what_would_make_an_administrator_or_names_no_signer_is_refused() {
+async fn csr_for_system_masters_or_the_legacy_signer_is_rejected() {
     let backend = demo();
     let mut legacy = request();
     legacy["spec"]["signerName"] = "kubernetes.io/legacy-unknown".into();
@@ -379,7 +379,7 @@ async fn what_would_make_an_administrator_or_names_no_signer_is_refused() {
 /// `kubectl get -o yaml`, a new type, `kubectl replace`: the manifest still has the fields that the
 /// cluster filled in.
 #[tokio::test]
-async fn a_service_changes_its_type_and_drops_what_it_was_given() {
+async fn changing_service_type_drops_allocated_fields() {
     let services = "/api/v1/namespaces/demo/services";
     for (name, of_type) in [("a", "ClusterIP"), ("b", "NodePort"), ("c", "LoadBalancer")] {
         let backend = demo();
@@ -418,7 +418,7 @@ async fn a_service_changes_its_type_and_drops_what_it_was_given() {
 
 /// Clients in Go write null for a time that is not set.
 #[tokio::test]
-async fn a_condition_may_have_no_time() {
+async fn condition_accepts_a_null_or_zero_timestamp() {
     let backend = demo();
     let services = "/api/v1/namespaces/demo/services";
     let service = json!({
@@ -445,7 +445,7 @@ async fn a_condition_may_have_no_time() {
 }
 
 #[tokio::test]
-async fn a_namespace_waits_for_the_finalizers_of_others() {
+async fn namespace_finalize_subresource_updates_finalizers() {
     let backend = demo();
     let target = "/api/v1/namespaces/demo/finalize";
     let (_, mut space) = reply(&backend, "GET", "/api/v1/namespaces/demo", Value::Null).await;
@@ -473,7 +473,7 @@ async fn a_namespace_waits_for_the_finalizers_of_others() {
 
 /// A resource that is not stored cannot be shown as a table.
 #[tokio::test]
-async fn a_review_is_no_table() {
+async fn access_review_cannot_be_returned_as_a_table() {
     let backend = demo();
     let target = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let review = json!({ "spec": { "nonResourceAttributes": { "path": "/", "verb": "get" } } });
@@ -485,7 +485,7 @@ async fn a_review_is_no_table() {
 }
 
 #[tokio::test]
-async fn a_migration_is_stored_and_says_that_nobody_acts_on_it() {
+async fn storage_version_migration_is_stored_with_a_no_controller_warning() {
     let backend = demo();
     let migrations = "/apis/storagemigration.k8s.io/v1/storageversionmigrations";
     let migration = json!({

@@ -29,7 +29,7 @@ fn commits(backend: &Fake) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn writes_to_claims_and_volumes_that_no_file_holds_need_no_commit() {
+async fn writes_to_pvcs_and_pvs_outside_git_make_no_commit() {
     let mut cluster = Cluster::empty();
     cluster
         .put(&json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "demo" } }));
@@ -54,7 +54,7 @@ async fn writes_to_claims_and_volumes_that_no_file_holds_need_no_commit() {
 }
 
 #[tokio::test]
-async fn a_volume_in_git_is_released_by_a_patch_and_no_commit_has_a_uid() {
+async fn git_managed_pv_is_released_by_patch_and_claim_uid_is_never_committed() {
     let backend = Fake::committing(&Cluster::empty());
     let claim_of = || {
         let view = backend.views.borrow().clone();

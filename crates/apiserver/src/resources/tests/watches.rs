@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_watch_tells_what_is_there_and_then_what_changes() {
+async fn watch_sends_existing_objects_then_changes() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let watch = answer(&backend, "GET", &format!("{MAPS}?watch=1"), &Value::Null).await;
@@ -23,7 +23,7 @@ async fn a_watch_tells_what_is_there_and_then_what_changes() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_behind_asks_for_another_attempt_to_resume_a_watch() {
+async fn lagging_server_answers_a_resumed_watch_with_429() {
     let backend = Fake::behind(&Cluster::empty());
     let get =
         async |query: &str| answer(&backend, "GET", &format!("{MAPS}?{query}"), &Value::Null).await;
@@ -35,7 +35,7 @@ async fn a_server_that_is_behind_asks_for_another_attempt_to_resume_a_watch() {
 }
 
 #[tokio::test]
-async fn a_selector_makes_objects_appear_and_disappear() {
+async fn watch_emits_added_and_deleted_as_objects_enter_and_leave_the_selector() {
     let backend = demo();
     let target = format!("{MAPS}?watch=1&labelSelector=app%3Dweb");
     let watch = answer(&backend, "GET", &target, &Value::Null).await;
@@ -53,7 +53,7 @@ async fn a_selector_makes_objects_appear_and_disappear() {
 }
 
 #[tokio::test]
-async fn a_bookmark_says_that_all_is_told_that_was_there() {
+async fn bookmark_marks_the_end_of_initial_events() {
     let backend = demo();
     reply(&backend, "POST", MAPS, map("a", "1")).await;
     let target = format!(
@@ -74,7 +74,7 @@ async fn a_bookmark_says_that_all_is_told_that_was_there() {
 }
 
 #[tokio::test]
-async fn a_watch_ends_in_time_and_waits_for_what_is_yet_to_come() {
+async fn watch_from_a_future_resource_version_waits_until_its_timeout() {
     let backend = demo();
     let target = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion=99999999");
     let watch = answer(&backend, "GET", &target, &Value::Null).await;
@@ -82,7 +82,7 @@ async fn a_watch_ends_in_time_and_waits_for_what_is_yet_to_come() {
 }
 
 #[tokio::test]
-async fn a_watch_that_fell_behind_is_told_so_and_ends() {
+async fn lagging_watch_ends_with_410_expired() {
     let backend = demo();
     let slow = answer(&backend, "GET", &format!("{MAPS}?watch=1"), &Value::Null).await;
     forget(&backend);

@@ -37,7 +37,7 @@ const VALIDATING: &str = "ValidatingWebhookConfiguration";
 const MUTATING: &str = "MutatingWebhookConfiguration";
 
 #[tokio::test]
-async fn a_webhook_refuses_writes_deletions_and_connections_and_nothing_else() {
+async fn validating_webhook_denies_only_matching_requests() {
     let backend = with(&[hook(VALIDATING, "no", "deny", &json!({}))]).await;
     let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "s" } });
     let configuration = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/no";
@@ -62,7 +62,7 @@ async fn a_webhook_refuses_writes_deletions_and_connections_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_webhook_that_does_not_answer_refuses_unless_it_may_be_ignored() {
+async fn unreachable_webhook_follows_failure_policy() {
     let backend = with(&[hook(VALIDATING, "gone", "dead", &json!({}))]).await;
     let refusal = line(&backend, "POST", MAPS, map("a", "b")).await;
     let expected = r#"500 InternalError: Internal error occurred: failed calling webhook "gone.hooks.test": nobody answers"#;
@@ -75,7 +75,7 @@ async fn a_webhook_that_does_not_answer_refuses_unless_it_may_be_ignored() {
 /// Each webhook gets the changes of the webhooks before it; a webhook with `IfNeeded` is asked
 /// again at the end.
 #[tokio::test]
-async fn webhooks_change_an_object_one_after_the_other() {
+async fn mutating_webhooks_run_in_order_and_are_reinvoked_if_needed() {
     let again = json!({ "reinvocationPolicy": "IfNeeded" });
     let hooks = [hook(MUTATING, "a", "count", &again), hook(MUTATING, "b", "count", &json!({}))];
     let backend = with(&hooks).await;
@@ -84,7 +84,7 @@ async fn webhooks_change_an_object_one_after_the_other() {
 }
 
 #[tokio::test]
-async fn conditions_and_selectors_decide_who_is_asked() {
+async fn match_conditions_and_object_selectors_choose_the_webhooks() {
     let condition = json!([{ "name": "c", "expression": "object.metadata.name == 'a'" }]);
     let labels = json!({ "matchLabels": { "app": "x" } });
     let backend = with(&[
@@ -151,7 +151,7 @@ fn operations(expression: &str) -> Value {
 }
 
 #[tokio::test]
-async fn policies_change_objects_before_they_are_checked() {
+async fn mutating_policies_run_before_validation() {
     let backend = demo();
     let sidecar = "Object{spec: Object.spec{containers: [Object.spec.containers{name: 'proxy', \
                    image: 'proxy:1'}]}, metadata: Object.metadata{labels: {'by': variables.by}}}";
@@ -177,7 +177,7 @@ async fn policies_change_objects_before_they_are_checked() {
 }
 
 #[tokio::test]
-async fn a_policy_that_cannot_change_an_object_refuses_it() {
+async fn failing_mutating_policy_rejects_the_object() {
     let backend = demo();
     let wrong = mutate(&backend, "wrong", ["", "secrets"], operations("'text'")).await;
     assert!(wrong.contains("must evaluate to list(JSONPatch)"), "{wrong}");

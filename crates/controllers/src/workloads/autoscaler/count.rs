@@ -154,7 +154,7 @@ mod tests {
 
     /// The cases come from Kubernetes' replica_calculator_test.go.
     #[test]
-    fn pods_follow_their_share() {
+    fn replica_count_for_utilization_targets_matches_kubernetes() {
         for (current, texts, percent, expected) in [
             (3, "300 500 700", 30, Some((5, 50))),
             (3, "300* 500 700", 30, Some((4, 60))),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_shared() {
+    fn replica_count_is_computed_for_value_and_average_value_targets() {
         let each = |current, texts: &str, aim| {
             of_pods(current, &pods(texts), Aim::Each(aim), USUAL).unwrap().replicas
         };

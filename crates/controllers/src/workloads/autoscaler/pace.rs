@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_fast_and_shrinks_after_a_while() {
+    fn default_behavior_scales_up_fast_and_stabilizes_scale_down() {
         let none = Value::Null;
         assert_eq!(run(1, 15, &none, &none, &[30, 30, 30, 99]), [5, 10, 20, 40]);
         // The highest recommendation of the last five minutes counts.
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_bound_each_period() {
+    fn scaling_policies_limit_the_change_per_period() {
         let slow = json!({ "stabilizationWindowSeconds": 0, "selectPolicy": "Min", "policies": [
             { "type": "Pods", "value": 2, "periodSeconds": 60 },
             { "type": "Percent", "value": 50, "periodSeconds": 60 },

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_leave_their_quotes() {
+    fn metric_names_and_labels_are_escaped_in_promql() {
         let plain = metric("packets-per-second", Value::Null);
         assert_eq!(
             of_pods(&plain, "shop"),

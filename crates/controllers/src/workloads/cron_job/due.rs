@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_start_that_was_missed_is_due() {
+    fn most_recent_missed_schedule_is_due() {
         let (night, made) = ("0 3 * * *", "2026-11-20T12:00:00Z");
         check(
             night,
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_is_too_late_is_left_out() {
+    fn schedule_past_the_starting_deadline_is_skipped() {
         let (night, made) = ("0 3 * * *", "2026-11-20T12:00:00Z");
         check(
             night,
@@ -217,7 +217,7 @@ mod tests {
 
     /// As in Kubernetes, the number of missed starts is estimated from the first two.
     #[test]
-    fn an_uneven_schedule_may_have_a_start_overlooked() {
+    fn irregular_schedule_may_miss_a_run_as_in_kubernetes() {
         let made = "2026-11-20T07:00:00Z";
         check(
             "30 6-16/4 * * 1-5",

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_back_off_doubles_until_ten_minutes_and_begins_anew_after_a_success() {
+    fn backoff_doubles_up_to_ten_minutes_and_resets_after_a_success() {
         let failed: Vec<Timestamp> = (0..9).map(|n| Timestamp(n * 1000)).collect();
         let wait = |n: usize| {
             let last = failed.get(n - 1).unwrap();

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn indexes_are_read_and_written_as_kubernetes_does() {
+    fn index_ranges_are_parsed_and_formatted_as_in_kubernetes() {
         let check = |input: &str, output: &str| {
             assert_eq!(text(&parse(input, 10)), output, "{input}");
         };

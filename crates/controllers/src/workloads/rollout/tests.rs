@@ -29,7 +29,7 @@ fn limits_round_as_kubernetes_rounds() {
 
 /// Cases of Kubernetes' own tests for scaling the new ReplicaSet.
 #[test]
-fn the_new_set_grows_into_the_surge_only() {
+fn new_replica_set_scales_up_within_max_surge() {
     let check = |desired, max_surge, old: i32, new, expect| {
         let limits = Limits { max_surge, max_unavailable: 0 };
         assert_eq!(new_size(desired, limits, new, old + new), expect, "{desired} +{max_surge}");
@@ -46,7 +46,7 @@ fn the_new_set_grows_into_the_surge_only() {
 
 /// Cases of Kubernetes' own tests for scaling the old ReplicaSets down.
 #[test]
-fn old_sets_shrink_to_what_must_stay_available() {
+fn old_replica_sets_scale_down_within_max_unavailable() {
     let check = |desired, max_unavailable, new: (i32, i32), old: &[(i32, i32)], expect: &[i32]| {
         let limits = Limits { max_surge: 0, max_unavailable };
         let share = |(size, available): (i32, i32)| Share { size, available };
@@ -73,7 +73,7 @@ fn old_sets_shrink_to_what_must_stay_available() {
 
 /// Cases of Kubernetes' own test for proportional scaling.
 #[test]
-fn scaling_in_a_rollout_is_spread_by_size() {
+fn scaling_during_a_rollout_is_proportional() {
     let check = |desired, max_surge, before: i32, sizes: &[i32], expect: &[i32]| {
         let parts: Vec<Part> =
             sizes.iter().map(|&size| Part { size, most_before: before + max_surge }).collect();

@@ -145,7 +145,7 @@ fn plum(name: &str, spec: &str) -> String {
 /// The rules of a definition apply to the objects of commits, including rules that compare with
 /// the old object; an invalid rule refuses the commit that adds it.
 #[test]
-fn rules_of_custom_kinds_are_asked_of_commits() {
+fn crd_validation_rules_apply_to_commits() {
     let mut world = World::new();
     let file = |text: String| Some(text);
     let ruled = |rule: &str| {
@@ -181,7 +181,7 @@ fn rules_of_custom_kinds_are_asked_of_commits() {
 /// Policies apply to commits: those in State, and those that the commit itself adds with their
 /// parameters. They also apply to deleted objects. A policy that only warns refuses no commit.
 #[test]
-fn policies_are_asked_of_commits() {
+fn admission_policies_apply_to_commits() {
     let mut world = World::new();
     let policy = |action: &str| {
         Some(format!(
@@ -237,7 +237,7 @@ fn policies_are_asked_of_commits() {
 /// Must not happen: an object of a custom kind stays as it was when its definition changes, or
 /// outlives its file.
 #[test]
-fn custom_kinds_and_their_objects_come_and_go_with_commits() {
+fn commits_create_update_and_prune_crds_and_custom_resources() {
     let mut world = World::new();
     let key = |name: &str| Key::parse(&format!("Plum.fruit.example/default/{name}")).unwrap();
     let spec = |world: &World, name: &str| {
@@ -277,7 +277,7 @@ fn custom_kinds_and_their_objects_come_and_go_with_commits() {
 /// changed, inside or outside its folder; or a kustomization is rendered again without a
 /// change.
 #[test]
-fn kustomizations_follow_what_they_read() {
+fn kustomization_is_rendered_again_only_when_its_inputs_change() {
     let mut world = World::new();
     let key = |text: &str| Key::parse(text).unwrap();
     let overlay = |more: &str| Some(format!("resources: [../../base]\n{more}"));
@@ -341,7 +341,7 @@ fn kustomizations_follow_what_they_read() {
 
 /// Must not happen: a change of a base outside the source's folder goes unnoticed.
 #[test]
-fn bases_beside_the_source_are_read_and_watched() {
+fn bases_outside_the_source_directory_are_read_and_watched() {
     let mut world = World::new();
     world.commit(&[
         ("base/kustomization.yaml", Some("resources: [web.yaml]\n".to_owned())),
@@ -375,7 +375,7 @@ fn bases_beside_the_source_are_read_and_watched() {
 /// while the other repository is down, or a commit is refused for good because the network was
 /// down.
 #[test]
-fn a_base_of_another_repository_is_taken_once() {
+fn remote_base_is_pinned_at_first_fetch() {
     let mut world = World::new();
     let lib = world.dir.path().join("lib");
     let release = |text: &str| {
@@ -474,7 +474,7 @@ fn serve(times: usize, answer: fn(&str) -> String) -> (String, thread::JoinHandl
 /// A file at a URL is read once: a problem in it is reported with its line, and later changes
 /// at the URL have no effect.
 #[test]
-fn a_file_behind_an_address_is_kept() {
+fn url_resource_is_pinned_at_first_download() {
     fn answer(path: &str) -> String {
         let found = |status: &str, kind: &str, body: &str| {
             let length = body.len();
@@ -538,7 +538,7 @@ fn a_file_behind_an_address_is_kept() {
 
 /// Must not happen: the log gets a plain value of a file that was sealed as a whole.
 #[test]
-fn files_that_are_sealed_whole_are_read() {
+fn whole_file_sops_encryption_is_supported_without_storing_plaintext() {
     let fixture = |name: &str| {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/sealed");
         fs::read_to_string(folder.join(name)).unwrap()
@@ -569,7 +569,7 @@ fn files_that_are_sealed_whole_are_read() {
 /// Must not happen: a Secret stays when its SealedSecret is deleted, or pods wait for a value
 /// that no key opens.
 #[test]
-fn sealed_secrets_come_and_go_with_their_files() {
+fn sealed_secrets_are_created_and_pruned_with_their_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/sealed/controller");
     let fixture = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
     let mut world = World::new();
@@ -596,7 +596,7 @@ fn sealed_secrets_come_and_go_with_their_files() {
 /// Must not happen: a link or a submodule refuses a commit although it hides no manifest, or is
 /// skipped although it hides one.
 #[test]
-fn links_matter_where_a_manifest_would_come_through() {
+fn symlinks_are_rejected_only_where_they_could_hide_a_manifest() {
     let mut world = World::new();
     let repo = world.dir.path().join("repo");
     let link = |to: &str, path: &str| {
@@ -634,7 +634,7 @@ fn links_matter_where_a_manifest_would_come_through() {
 /// Must not happen: a commit that is read as a difference changes other objects than the same
 /// commit read whole; or reading a difference lists all files.
 #[test]
-fn a_difference_admits_what_the_whole_commit_would() {
+fn incremental_render_admits_the_same_as_a_full_render() {
     let mut world = World::new();
     let first: Vec<_> =
         (0..80).map(|i| (format!("a/{i}.yaml"), Some(map(&format!("m{i}"), "one")))).collect();

@@ -121,7 +121,7 @@ mod tests {
     /// Must not happen: a commit with writes of two authors, a write that is made twice, or a write
     /// that waits for ever.
     #[test]
-    fn writes_of_one_author_are_taken_together_in_their_order() {
+    fn writes_are_batched_per_author_in_order() {
         let queue = Queue::default();
         let (numbers, _answers): (Vec<u64>, Vec<_>) = [
             ("ConfigMap/shop/a", "ada"),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_whose_request_has_ended_is_not_made() {
+    fn cancelled_write_is_dropped_from_the_queue() {
         let queue = Queue::default();
         drop(queue.join(request("ConfigMap/shop/a", "ada")).unwrap());
         let _waiting = queue.join(request("ConfigMap/shop/b", "bob")).unwrap();

@@ -58,7 +58,7 @@ fn check(changed: impl Fn(&mut Value), expected: Expect) {
 /// Must not happen: a write that undoes another push, or is refused for fields that nobody else
 /// changed.
 #[test]
-fn a_write_is_made_on_what_was_pushed_meanwhile_field_by_field() {
+fn write_merges_with_concurrent_pushes_field_by_field() {
     let image = |v: &mut Value| {
         v["spec"]["template"]["spec"]["containers"][0]["image"] = "web:9".into();
     };
@@ -101,7 +101,7 @@ fn a_write_is_made_on_what_was_pushed_meanwhile_field_by_field() {
 
 /// `kubectl scale` says which pods stay, and so whose data go.
 #[test]
-fn a_write_that_scales_data_away_approves_it() {
+fn scale_down_that_deletes_pvcs_adds_the_prune_approved_trailer() {
     let set = |replicas: u32, policy: &str| {
         json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "spec": { "replicas": replicas,
             "persistentVolumeClaimRetentionPolicy": { "whenScaled": policy } } })
@@ -173,7 +173,7 @@ fn settings(name: &str, data: Value) -> Value {
 /// Must not happen: a write that fails because of another write, that is answered with a commit
 /// without it, or that undoes the write before it.
 #[test]
-fn writes_that_wait_become_one_commit_and_each_has_its_own_answer() {
+fn queued_writes_share_one_commit_and_get_individual_results() {
     use serde_json::json;
 
     let mut world = World::new();
@@ -258,7 +258,7 @@ fn writes_that_wait_become_one_commit_and_each_has_its_own_answer() {
 
 /// Must not happen: a write leaves a value of a sealed Secret in plain text.
 #[test]
-fn what_is_sealed_stays_so_wherever_a_kustomization_names_it() {
+fn encrypted_secret_in_a_kustomization_stays_encrypted_after_a_write() {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     use serde_json::json;
 

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_taken_only_when_it_fits_the_question() {
+    fn conversion_response_must_match_the_request() {
         let webhook = Conversion { client: WebhookClientConfig::default() };
         let own = json!({ "name": "a", "namespace": "n", "uid": "u", "labels": { "old": "1" } });
         let sent = Object::from_value(&plum("fruit.example/v1", own)).unwrap();

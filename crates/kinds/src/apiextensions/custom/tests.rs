@@ -98,7 +98,7 @@ fn check(version: &str, spec: Value, expected: Expect) {
 }
 
 #[test]
-fn a_value_is_read_by_the_schema_of_its_version_and_stored_at_one() {
+fn custom_resource_is_validated_per_version_and_stored_at_the_storage_version() {
     check(
         "v1",
         json!({ "size": 2 }),
@@ -133,7 +133,7 @@ fn a_value_is_read_by_the_schema_of_its_version_and_stored_at_one() {
 }
 
 #[test]
-fn an_update_counts_what_is_not_metadata_and_leaves_the_status_to_its_path() {
+fn generation_tracks_spec_changes_and_status_changes_only_via_subresource() {
     let kinds = kinds();
     let admit = |value: Value| kinds.admit(value, Strictness::Strict).unwrap().object;
     let mut value = kinds.create(&admit(plum("v1", json!({ "size": 2 })))).value();
@@ -164,7 +164,7 @@ fn an_update_counts_what_is_not_metadata_and_leaves_the_status_to_its_path() {
 }
 
 #[test]
-fn columns_follow_their_paths() {
+fn printer_columns_evaluate_their_json_paths() {
     let kinds = kinds();
     let (info, _) = kinds.served("fruit.example/v1", "Plum").unwrap();
     let mut value = plum("v1", json!({ "size": 2, "tags": ["x", "y"] }));
@@ -198,7 +198,7 @@ fn names_of(definition: &Object) -> String {
 }
 
 #[test]
-fn names_are_given_once() {
+fn crd_with_conflicting_names_is_not_accepted() {
     expect![[r#"
         {kind:Plum,listKind:PlumList,plural:plums,shortNames:[pl],singular:plum}
         NamesAccepted=True NoConflicts: no conflicts found
@@ -223,7 +223,7 @@ fn names_are_given_once() {
 }
 
 #[test]
-fn groups_of_kubernetes_need_an_approval() {
+fn crd_in_a_protected_group_needs_the_api_approved_annotation() {
     let of = |annotation: Option<&str>| {
         let mut value = definition(|_| {}).value();
         value["metadata"] = json!({ "name": "plums.fruit.k8s.io" });
@@ -244,7 +244,7 @@ fn groups_of_kubernetes_need_an_approval() {
 }
 
 #[test]
-fn what_was_made_of_one_state_of_the_kinds_holds_while_it_lasts() {
+fn kinds_are_the_same_only_until_a_crd_changes() {
     let kinds = kinds();
     assert!(kinds.is_same(&kinds.clone()));
     let mut other = kinds.clone();
@@ -289,7 +289,7 @@ fn ruled() -> Kinds {
 /// Rules with `oldSelf` run where an older value exists, each item beside its older version;
 /// unchanged parts are not checked again.
 #[test]
-fn rules_are_asked_of_what_changes() {
+fn cel_transition_rules_are_evaluated_on_changed_fields() {
     let kinds = ruled();
     let of = |spec: Value| {
         let admitted = kinds.admit(plum("v1", spec), Strictness::Strict);
@@ -326,7 +326,7 @@ fn rules_are_asked_of_what_changes() {
 /// The rules compare a new status with the old one; they do not apply to objects that are being
 /// deleted.
 #[test]
-fn rules_are_asked_of_a_status_and_not_of_what_goes() {
+fn cel_rules_apply_to_status_updates_but_not_to_terminating_objects() {
     let kinds = ruled();
     let with = |ready: bool, change: &dyn Fn(&mut Value)| {
         let mut value = plum("v1", json!({ "size": 2 }));

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_accept_and_refuse() {
+    fn string_formats_accept_valid_and_reject_invalid_values() {
         for (format, good, bad) in [
             ("uuid", "123E4567e89b-12d3-a456-426614174000", "123e4567"),
             ("uuid4", "123e4567-e89b-42d3-a456-426614174000", "123e4567e89b12d3a456426614174000"),

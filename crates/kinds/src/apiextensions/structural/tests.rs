@@ -49,7 +49,7 @@ fn values_are_refused_as_kubernetes_refuses_them() {
 }
 
 #[test]
-fn rules_refuse_as_kubernetes_does() {
+fn cel_rule_violations_match_kubernetes() {
     let (schema, mut value, answer) = case("custom-object-violates-rule");
     default_fields(&mut value, &schema);
     let mut check = Check::default();
@@ -75,7 +75,7 @@ fn values_are_defaulted_and_pruned_as_kubernetes_does() {
 }
 
 #[test]
-fn an_embedded_object_keeps_what_every_object_has() {
+fn pruning_keeps_type_and_object_metadata_of_embedded_resources() {
     let schema = json!({
         "type": "object",
         "x-kubernetes-embedded-resource": true,
@@ -90,7 +90,7 @@ fn an_embedded_object_keeps_what_every_object_has() {
 }
 
 #[test]
-fn alternatives_are_counted() {
+fn one_of_any_of_and_not_are_validated() {
     let words = |schema: &Value, value: Value| -> Vec<String> {
         found(&json!({ "a": value }), &json!({ "properties": { "a": schema } }))
             .into_iter()
@@ -112,7 +112,7 @@ fn alternatives_are_counted() {
 }
 
 #[test]
-fn a_value_may_be_text_or_number_where_the_schema_says_so() {
+fn int_or_string_accepts_integers_and_strings() {
     let schema = json!({ "x-kubernetes-int-or-string": true });
     assert!(found(&json!(1), &schema).is_empty());
     assert!(found(&json!("1"), &schema).is_empty());
@@ -130,7 +130,7 @@ fn wrong_rules(schema: &Value) -> String {
 }
 
 #[test]
-fn rules_that_cannot_work_are_told_where_they_stand() {
+fn invalid_cel_rules_are_reported_with_their_field_path() {
     let rule = |rule: Value| {
         let word = "x-kubernetes-validations";
         json!({
@@ -183,7 +183,7 @@ fn rules_that_cannot_work_are_told_where_they_stand() {
 }
 
 #[test]
-fn fields_of_an_atomic_object_have_an_old_value() {
+fn transition_rules_see_old_self_inside_atomic_objects() {
     let rules = json!([{ "rule": "self == oldSelf" }]);
     let major = json!({ "type": "integer", "x-kubernetes-validations": rules });
     let atomic = json!({

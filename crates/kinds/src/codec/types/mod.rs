@@ -246,7 +246,7 @@ mod tests {
 
     /// A type that the table names but does not have would end every walk through a value.
     #[test]
-    fn every_type_that_is_named_is_there() {
+    fn type_table_contains_every_referenced_type() {
         fn named(typ: &Type) -> Option<&'static str> {
             match typ {
                 Type::Message(name) | Type::OneOf(name) => Some(name),
@@ -264,7 +264,7 @@ mod tests {
     /// The patches would treat a missing kind like a custom kind, and the protobuf decoder could
     /// not read it.
     #[test]
-    fn every_kind_of_kubernetes_is_there() {
+    fn type_table_contains_every_served_kubernetes_kind() {
         let kinds = crate::registry().iter().filter(|info| info.group != crate::GROUP);
         let served = kinds.flat_map(|info| {
             let also = info.also.iter().map(|also| also.api_version.to_string());

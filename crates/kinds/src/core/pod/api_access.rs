@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pod_decides_before_its_account() {
+    fn pod_automount_setting_overrides_the_service_account() {
         let spec = |own: Value| {
             pod(json!({ "automountServiceAccountToken": own, "containers": [{ "name": "c" }] }))
         };
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_already_stays() {
+    fn token_volume_injection_is_idempotent_and_respects_existing_mounts() {
         let taken = json!([{ "name": "own", "mountPath": PATH }]);
         let one = pod(json!({ "containers": [{ "name": "c", "volumeMounts": taken }] }));
         assert!(!has(one.clone(), None), "nobody would see it");
@@ -234,7 +234,7 @@ mod tests {
     /// Guards against a pod whose containers are created again because the name of its volume
     /// changed.
     #[test]
-    fn a_pod_of_another_name_is_what_it_would_have_been() {
+    fn renamed_pod_gets_the_token_volume_name_of_its_new_name() {
         let made = |name: &str| {
             let mut value = pod(json!({ "containers": [{ "name": "c" }], "volumes": [
                 { "name": "kube-api-access-own", "emptyDir": {} },
@@ -255,7 +255,7 @@ mod tests {
 
     /// The file in Git has no such volume; a change of the file must not remove it from the pod.
     #[test]
-    fn a_spec_written_without_it_keeps_it() {
+    fn update_without_the_token_volume_keeps_it() {
         let mut live = pod(json!({ "containers": [{ "name": "c" }] }));
         let read = |value: &Value| serde_json::from_value::<PodSpec>(value["spec"].clone());
         let mut written = read(&live).unwrap();

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_a_pod_holds_for_an_hour_to_91_days() {
+    fn pod_certificate_expiration_must_be_between_one_hour_and_91_days() {
         let day = 24 * 3600;
         for (signer, most) in [("a.example/b", 91 * day), ("kubernetes.io/b", day)] {
             assert_eq!([refusals(signer, 3600), refusals(signer, most)], ["", ""]);

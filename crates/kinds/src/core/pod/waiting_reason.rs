@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_loop_reads_the_same_at_every_moment() {
+    fn crash_loop_reason_is_stable_across_container_states() {
         let ended = serde_json::json!({"terminated": {"exitCode": 101, "reason": "Error"}});
         let running = serde_json::json!({"running": {}});
         let wait = |seconds: u64| {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_cannot_be_pulled_reads_the_same_at_every_try() {
+    fn image_pull_error_message_is_stable_across_retries() {
         let pull = |reason: &str, message: &str| {
             let waiting = serde_json::json!({"reason": reason, "message": message});
             of(serde_json::json!({"state": {"waiting": waiting}}))

@@ -447,7 +447,7 @@ mod tests {
 
     /// The examples of the specification's `hostnames` field.
     #[test]
-    fn hosts_are_those_of_listener_and_route() {
+    fn hostnames_are_the_intersection_of_listener_and_route() {
         let hosts = |listener: &str, route: &[&str]| {
             let route: Vec<String> = route.iter().map(ToString::to_string).collect();
             common_hosts(Some(listener).filter(|host| !host.is_empty()), &route).join(" ")

@@ -60,7 +60,7 @@ mod tests {
     use crate::Kinds;
 
     #[test]
-    fn every_definition_gives_its_kind() {
+    fn built_in_crds_define_the_gateway_api_kinds() {
         let kinds: Vec<String> = KINDS.keys().map(ToString::to_string).collect();
         let group = "gateway.networking.k8s.io";
         let wanted = ["GRPCRoute", "Gateway", "GatewayClass", "HTTPRoute", "ReferenceGrant"];
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn every_definition_can_be_committed() {
+    fn built_in_crds_pass_strict_admission() {
         for definition in built_in_definitions() {
             let name = definition["metadata"]["name"].clone();
             let admitted = crate::admit(definition, crate::Strictness::Strict);
@@ -79,7 +79,7 @@ mod tests {
     /// A definition of the repository replaces the built-in one while it exists, whatever its
     /// version is.
     #[test]
-    fn a_definition_of_the_repository_counts_first() {
+    fn crd_from_the_repository_overrides_the_built_in_one() {
         let schema = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
         let version = json!({
             "name": "v1beta1", "served": true, "storage": true,

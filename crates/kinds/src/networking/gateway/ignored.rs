@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_without_effect_are_named() {
+    fn unsupported_gateway_api_fields_are_listed() {
         let version = "gateway.networking.k8s.io/v1";
         let route = json!({ "rules": [{}, { "retry": { "attempts": 3 } }] });
         assert_eq!(fields(version, "HTTPRoute", &route), ["spec.rules[1].retry"]);

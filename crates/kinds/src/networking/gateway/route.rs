@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_the_gateway_api_writes_them() {
+    fn gateway_api_durations_are_parsed() {
         let read = |text: &str| duration(text).map(|duration| duration.as_millis());
         assert_eq!(read("1h30m"), Some(5_400_000));
         assert_eq!(read("2s500ms"), Some(2500));

@@ -253,7 +253,7 @@ mod tests {
     use crate::{Strictness, admit};
 
     #[test]
-    fn older_ingresses_are_taken_as_they_were_meant() {
+    fn v1beta1_ingress_is_converted_to_v1() {
         for api_version in BEFORE {
             let mut value = json!({
                 "apiVersion": api_version, "kind": "Ingress",
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backend_without_a_port_is_refused_by_name() {
+    fn backend_without_a_port_is_rejected_with_its_field_path() {
         let backend = json!({ "serviceName": "web" });
         let value = json!({
             "apiVersion": BEFORE[0], "kind": "Ingress", "metadata": { "name": "web" },
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn others_stay_as_they_are() {
+    fn conversion_leaves_v1_ingresses_and_other_kinds_unchanged() {
         for (api_version, kind) in
             [("networking.k8s.io/v1", "Ingress"), ("extensions/v1beta1", "Deployment")]
         {

@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_under_another_prefix_closes_and_an_empty_one_is_named() {
+    fn allowlist_with_unknown_prefix_fails_closed_and_an_empty_one_warns() {
         for prefix in ["nginx.ingres.kubernetes.io/", "internal.example/", ""] {
             let name = format!("{prefix}whitelist-source-range");
             assert!(IngressSettings::of(&ingress(&[(&name, "10.0.0.0/8")])).access.is_closed);
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_obeyed_is_named() {
+    fn unsupported_annotations_cause_warnings() {
         let met =
             ours(&[("proxy-buffering", "off"), ("ssl-redirect", "false"), ("canary", "true")]);
         warnings(&met, expect![""]);
@@ -465,7 +465,7 @@ mod tests {
 
     /// Must not happen: a site with a rule for access is open.
     #[test]
-    fn a_rule_for_access_that_cannot_be_enforced_closes_the_ingress() {
+    fn unenforceable_access_annotation_fails_closed() {
         let closed = [
             ("whitelist-source-range", "10.0.0.0/8,192.168.0.0/16,"),
             ("allowlist-source-range", "10.0.0.0/33"),
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_takes_its_secret_from_its_own_namespace() {
+    fn basic_auth_secret_must_be_in_the_ingress_namespace() {
         let secret = |name: &str| {
             let settings =
                 IngressSettings::of(&ours(&[("auth-type", "basic"), ("auth-secret", name)]));

@@ -90,7 +90,7 @@ fn check(files: &[(&str, &str)], changes: &[Mutation<'_>], expected: Expect) {
 }
 
 #[test]
-fn what_a_kustomization_takes_as_it_is_changes_in_its_file() {
+fn untransformed_resource_is_edited_in_its_own_file() {
     let restart = |value: &mut Value| {
         value["spec"]["template"]["metadata"]["annotations"] = json!({ "restartedAt": "now" });
     };
@@ -124,7 +124,7 @@ fn what_a_kustomization_takes_as_it_is_changes_in_its_file() {
 }
 
 #[test]
-fn a_base_changes_where_one_overlay_makes_everything_of_it() {
+fn edit_goes_to_the_base_when_it_has_a_single_overlay() {
     check(
         &[
             ("base/kustomization.yaml", "resources: [web.yaml]\n"),
@@ -153,7 +153,7 @@ fn a_base_changes_where_one_overlay_makes_everything_of_it() {
 
 /// What must not happen: a write to the object of one overlay that also changes the other overlay.
 #[test]
-fn a_write_for_one_of_two_overlays_is_a_patch_of_that_one() {
+fn edit_in_one_of_two_overlays_becomes_a_patch_in_that_overlay() {
     let overlay = |name: &str| format!("resources:\n- ../base\nnameSuffix: -{name}\n");
     let files = Files::of(&[
         ("base/kustomization.yaml", "resources: [web.yaml]\n"),
@@ -214,7 +214,7 @@ fn a_write_for_one_of_two_overlays_is_a_patch_of_that_one() {
 }
 
 #[test]
-fn images_and_replicas_change_in_the_entry_that_sets_them() {
+fn image_and_replica_edits_update_the_kustomization_entry_that_sets_them() {
     let entries = "\
 resources: [web.yaml, side.yaml]
 images:
@@ -272,7 +272,7 @@ replicas:
 }
 
 #[test]
-fn a_patch_that_says_it_changes() {
+fn edit_of_a_patched_field_updates_the_patch() {
     let inline = "\
 resources: [web.yaml]
 patches:
@@ -367,7 +367,7 @@ spec:
 /// A generated object is changed in its generator; its name changes with its content, and
 /// references are updated.
 #[test]
-fn a_generated_object_changes_in_its_generator() {
+fn edit_of_a_generated_object_updates_its_generator() {
     let user = "\
 apiVersion: v1
 kind: Pod
@@ -463,7 +463,7 @@ secretGenerator:
 }
 
 #[test]
-fn labels_of_everything_change_where_they_are_said() {
+fn edit_of_common_labels_or_annotations_updates_the_kustomization() {
     let kustomization = "\
 resources: [web.yaml]
 labels:
@@ -517,7 +517,7 @@ fn settings(name: &str, namespace: &str) -> Edit {
 }
 
 #[test]
-fn a_new_object_is_named_by_the_kustomization_above_it() {
+fn new_object_is_added_to_the_enclosing_kustomization() {
     let mut all = String::new();
     for (kustomization, name, namespace) in [
         ("resources:\n- web.yaml # the front\n", "extra", "default"),
@@ -619,7 +619,7 @@ fn a_new_object_is_named_by_the_kustomization_above_it() {
 }
 
 #[test]
-fn an_object_goes_with_its_file_and_all_that_is_said_of_it() {
+fn deleting_an_object_removes_its_file_and_kustomization_entries() {
     let kustomization = "\
 resources:
 - web.yaml
@@ -677,7 +677,7 @@ replicas: [{name: web, count: 3}]
 /// Where a strategic merge patch would change the order of a list, JSON patch operations are
 /// written.
 #[test]
-fn what_a_merge_patch_cannot_say_is_said_by_operations() {
+fn json_patch_is_used_when_a_strategic_merge_patch_would_reorder_a_list() {
     let two =
         WEB.replace("      containers:\n", "      containers:\n      - {name: first, image: f}\n");
     let overlay = |name: &str| format!("resources: [../base]\nnameSuffix: -{name}\n");

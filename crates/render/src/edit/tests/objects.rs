@@ -34,7 +34,7 @@ fn wished(files: &[(&str, &str)], key: &str, edit: &Edit) -> String {
 }
 
 #[test]
-fn an_object_is_found_among_others_in_a_file() {
+fn edit_finds_its_object_in_multi_document_files_and_lists() {
     let files = [
         ("a.yaml", format!("{SHOP}---\n# m\n{}---\n{}", map("m", "1"), map("q", "1"))),
         (
@@ -188,7 +188,7 @@ fn a_new_object_gets_a_file_without_defaults() {
 }
 
 #[test]
-fn an_object_of_a_kind_that_the_repository_defines_is_edited_too() {
+fn custom_resource_with_a_crd_in_the_repository_can_be_edited() {
     let definition = "\
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -221,7 +221,7 @@ spec:
 /// What must not happen: a value that exists twice, with its old text in `stringData` and its new
 /// one in `data`.
 #[test]
-fn a_secret_that_says_texts_goes_on_saying_texts() {
+fn secret_edit_keeps_text_values_in_string_data() {
     let secret = "\
 apiVersion: v1
 kind: Secret
@@ -275,7 +275,7 @@ data:
 
 /// What must not happen: an edit that changes more, or less, than requested.
 #[test]
-fn a_change_that_would_be_another_one_is_refused() {
+fn edit_with_side_effects_through_a_yaml_alias_is_refused() {
     let anchored = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: shop}\ndata: &d {k: \"1\"}\n---\n";
     let two = between(json!({ "data": { "k": "1" } }), json!({ "data": { "k": "2" } }));
     let generated = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, namespace: shop}\ndata: {k: &x \"1\", l: *x}\n---\n";

@@ -88,7 +88,7 @@ proptest! {
     /// What must not happen: a partial change, an additional one, or a refusal without a place to
     /// edit.
     #[test]
-    fn a_wish_comes_true_exactly_or_is_refused_with_a_place(
+    fn random_edit_is_applied_exactly_or_refused_with_a_file_name(
         (overlays, base, overlay) in (0..3usize, 0..512usize, 0..512usize),
         (which, what) in (any::<prop::sample::Index>(), 0..7usize),
     ) {

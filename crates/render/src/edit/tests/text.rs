@@ -68,7 +68,7 @@ fn container(value: &mut Value, at: usize) -> &mut Value {
 }
 
 #[test]
-fn a_scalar_changes_where_it_stands_in_its_own_quotes() {
+fn scalar_is_edited_in_place_and_keeps_its_quote_style() {
     check(
         "a: 1 # one\nb: 'x'\nc: \"y\"\nd: plain text\ne:\nf: ~\n",
         |v| {
@@ -86,7 +86,7 @@ fn a_scalar_changes_where_it_stands_in_its_own_quotes() {
 }
 
 #[test]
-fn a_field_of_a_deployment_changes_and_nothing_else() {
+fn editing_deployment_fields_preserves_the_rest_of_the_file() {
     check(
         WEB,
         |v| {
@@ -131,7 +131,7 @@ fn a_field_of_a_deployment_changes_and_nothing_else() {
 }
 
 #[test]
-fn keys_and_items_come_and_go() {
+fn map_keys_and_list_items_can_be_added_and_removed() {
     check(
         WEB,
         |v| {
@@ -182,7 +182,7 @@ fn keys_and_items_come_and_go() {
 }
 
 #[test]
-fn a_list_loses_its_first_item_and_gets_another_in_front() {
+fn list_items_can_be_replaced_appended_and_cleared() {
     check(
         "list:\n  - a\n  # about b\n  - b\n  - c\n",
         |v| v["list"] = json!(["z", "b", "c", "d"]),
@@ -223,7 +223,7 @@ fn a_list_loses_its_first_item_and_gets_another_in_front() {
 }
 
 #[test]
-fn what_had_no_line_break_gets_one() {
+fn appending_handles_a_missing_final_newline_and_crlf() {
     check(
         "a: 1",
         |v| v["b"] = json!({ "c": [1, 2] }),
@@ -292,7 +292,7 @@ fn a_file_keeps_its_own_indentation() {
 }
 
 #[test]
-fn texts_of_several_lines_keep_their_shape() {
+fn multi_line_strings_are_written_as_block_scalars() {
     check(
         "t: |-\n    one\n    two\n\n# c\nz: 1\n",
         |v| v["t"] = "x\n\ny".into(),
@@ -350,7 +350,7 @@ fn texts_of_several_lines_keep_their_shape() {
 }
 
 #[test]
-fn a_delta_is_made_on_another_value() {
+fn delta_applies_to_a_diverged_value_and_reports_conflicts() {
     let list = |a: u32, b: &str| json!({ "c": [{ "name": "a", "n": a }, { "name": "b", "t": b }] });
     let delta = Delta::between(&list(1, "x"), &list(2, "x"));
     let other = json!({ "c": [{ "name": "b", "t": "y" }, { "name": "a", "n": 1, "m": 0 }] });
@@ -394,7 +394,7 @@ proptest! {
     /// An edited value has exactly the new content, in each style of YAML; the rest of the text
     /// keeps its bytes.
     #[test]
-    fn what_is_edited_says_what_it_shall(old in document(), new in document(), flow in 0..3) {
+    fn edited_yaml_parses_to_the_new_value_in_every_style(old in document(), new in document(), flow in 0..3) {
         let map = old.as_object().unwrap();
         let text = match flow {
             0 => format!("# top\n{}\n# end\n", emit::block_map(map, 0, Style::default())),
@@ -409,7 +409,7 @@ proptest! {
 
     /// Applying the delta between two values to the old value gives the new one.
     #[test]
-    fn a_delta_leads_from_one_to_the_other(old in document(), new in document()) {
+    fn delta_applied_to_the_old_value_gives_the_new_value(old in document(), new in document()) {
         prop_assert_eq!(Delta::between(&old, &new).apply(Some(&old)), Some(new));
     }
 }

@@ -29,7 +29,7 @@ fn near(all: &[&str]) -> String {
 }
 
 #[test]
-fn clients_get_the_endpoints_that_hints_name_for_their_node() {
+fn topology_hints_select_endpoints_for_the_node() {
     for (case, all, expect) in [
         ("no hints", &["1@/", "2@/"][..], "1 2"),
         ("the own zone", &["1@/a", "2@/b", "3@/a"], "1 3"),

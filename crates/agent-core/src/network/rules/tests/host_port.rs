@@ -26,7 +26,7 @@ fn with(host_ports: Vec<HostPort>) -> Facts<IpAddr> {
 
 /// Three pods use the same port number, with different addresses and protocols.
 #[test]
-fn ports_are_told_apart_by_address_and_protocol() {
+fn host_ports_are_distinguished_by_address_and_protocol() {
     let mut all = ports("any", json!([{"containerPort": 53, "hostPort": 5353, "protocol": "UDP"}]));
     all.extend(ports(
         "inner",
@@ -78,7 +78,7 @@ fn ports_are_told_apart_by_address_and_protocol() {
 }
 
 #[test]
-fn only_a_pod_that_runs_on_its_own_network_has_them() {
+fn host_ports_apply_only_to_running_pods_without_host_network() {
     let pod = |spec: Value, phase: &str, ip: &str| {
         let mut pod = json!({
             "metadata": {"name": "p", "namespace": "shop"},

@@ -48,7 +48,7 @@ fn web() -> (Service, [EndpointSlice; 2]) {
 }
 
 #[test]
-fn a_service_has_the_same_chains_with_the_addresses_of_the_family() {
+fn ipv6_service_has_the_same_chains_with_ipv6_addresses() {
     let (web, endpoints) = web();
     expect![[r#"
         *raw

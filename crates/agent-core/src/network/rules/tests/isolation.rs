@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Facts, LocalPod, build, diff, facts};
 
 #[test]
-fn a_pod_is_judged_by_all_of_its_policies() {
+fn all_network_policies_selecting_a_pod_apply() {
     let pod: Pod = serde_json::from_value(json!({
         "metadata": {"name": "db", "namespace": "shop"},
         "spec": {"containers": [{"name": "c", "ports": [{"name": "sql", "containerPort": 5432}]}]},

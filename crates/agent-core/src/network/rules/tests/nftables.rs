@@ -22,7 +22,7 @@ fn check(services: &[Service], slices: &[EndpointSlice], expect: Expect) {
 }
 
 #[test]
-fn nothing() {
+fn base_table_without_services() {
     expect![[r#"
         add set ip mainstay allowed { type ipv4_addr . ipv4_addr . inet_service; flags interval; }
         add map ip mainstay endpoints { typeof ip daddr . tcp dport . numgen random mod 2 : ip daddr . tcp dport; }
@@ -238,7 +238,7 @@ fn session_affinity() {
 }
 
 #[test]
-fn a_change_sends_its_elements_only() {
+fn diff_contains_only_changed_elements() {
     let at = |endpoints| table(&[web()], &[slice("web", "http", 8080, endpoints)]);
     let before = at(&["10.244.2.7@n2", "10.244.2.8@n2"]);
     let after = at(&["10.244.2.7@n2", "10.244.2.9@n2"]);
@@ -284,7 +284,7 @@ table ip mainstay {
 ";
 
 #[test]
-fn what_is_missing_or_foreign_is_damage() {
+fn missing_or_unexpected_entries_are_detected_as_drift() {
     let listing = Listing::parse(LISTED, Family::Ipv4);
     let want = table(&[web()], &[slice("web", "http", 8080, &["10.244.2.7@n2"])]);
     let parts = listing.damaged_parts(&want, None);

@@ -28,7 +28,7 @@ fn is_rendered(renderer: &mut Renderer, facts: &Facts<IpAddr>, objects: &Objects
 }
 
 #[test]
-fn only_what_changed_is_new_in_memory() {
+fn unchanged_chains_are_reused_between_renders() {
     let mut objects = Objects::default();
     put(&mut objects, &web());
     put(&mut objects, &slice("web", "http", 8080, &["10.244.2.7@n2"]));
@@ -49,7 +49,7 @@ proptest! {
 
     /// Services come, change and go, and want the same addresses and ports at times.
     #[test]
-    fn a_program_follows_from_its_objects_alone(
+    fn incremental_render_equals_a_fresh_render(
         steps in vec((0..4_u8, 0..7_u8, vec((0..4_u8, any::<bool>()), 0..3), any::<bool>()), 1..24),
     ) {
         for mode in [ProxyMode::Iptables, ProxyMode::Nftables] {
