@@ -54,7 +54,7 @@ const SIGNS: [&str; 26] = [
     ":", ".", ",", "(", ")", "[", "]", "{", "}",
 ];
 
-/// All words of a text, each with its first byte; the last one is [`Token::End`].
+/// All tokens of a text, each with its first byte; the last one is [`Token::End`].
 pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token)>, Wrong> {
     let mut reader = Reader { text, at: 0 };
     let mut tokens = Vec::new();

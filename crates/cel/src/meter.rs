@@ -11,7 +11,8 @@ pub const OBJECT_COST_MAX: u64 = 10_000_000;
 /// Counts the cost of an evaluation.
 #[derive(Debug)]
 pub struct Meter {
-    left: u64,
+    /// The remaining budget.
+    pub(crate) left: u64,
 }
 
 impl Meter {

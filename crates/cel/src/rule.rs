@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// Longest text of a rule, in bytes. Rules that people write are shorter than 4 KiB.
-const TEXT_BYTES_MAX: usize = 32 << 10;
+pub(crate) const TEXT_BYTES_MAX: usize = 32 << 10;
 
 /// A rule that was parsed and checked.
 #[derive(Debug)]

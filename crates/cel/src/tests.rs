@@ -2,7 +2,7 @@ use expect_test::expect;
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
-use super::*;
+use super::{rule::TEXT_BYTES_MAX, *};
 
 fn scope() -> Scope {
     let mut scope = Scope::default();
