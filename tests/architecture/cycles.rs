@@ -13,13 +13,8 @@ use super::{
 const CYCLE_FILES_MAX: usize = 4;
 
 /// Crates that have a larger cycle: the crate, the largest allowed size, and the reason.
-const EXCEPTIONS: &[(&str, usize, &str)] = &[
-    ("agent", 21, "the main loop, the runtime, statistics and storage share types"),
-    ("agent-core", 12, "`network::rules` defines the types that its children use"),
-    ("apiserver", 64, "`lib.rs` has both the router and the types that every handler uses"),
-    ("ingress-core", 6, "`lib.rs` defines the routing table that its children build"),
-    ("server", 53, "`lib.rs` has both the start of the server and the types that every task uses"),
-];
+const EXCEPTIONS: &[(&str, usize, &str)] =
+    &[("agent-core", 12, "`network::rules` defines the types that its children use")];
 
 fn reachable<'a>(graph: &'a Graph, from: &'a Module) -> BTreeSet<&'a Module> {
     let mut visited = BTreeSet::new();
