@@ -1,9 +1,9 @@
 //! mainstay runs a cluster of machines from a Git repository: *the cluster stays what main says*.
 //!
-//! Each room is a package under `crates/`, and its manifest names the rooms that it may use. This
-//! crate gathers the rooms under one name, in the order of the data flow, for the subcommands and
-//! for tests of the whole system. Pure rooms decide (values in, values out); shell rooms carry
-//! values between the pure rooms and the world.
+//! Each crate is a package under `crates/`, and its manifest names the crates that it may use. This
+//! crate gathers the crates under one name, in the order of the data flow, for the subcommands and
+//! for tests of the whole system. Pure crates decide (values in, values out); I/O crates carry
+//! values between the pure crates and the world.
 
 pub use model;
 

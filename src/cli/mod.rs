@@ -1,4 +1,4 @@
-#![expect(clippy::disallowed_methods, reason = "shell: reads and writes files")]
+#![expect(clippy::disallowed_methods, reason = "I/O: reads and writes files")]
 //! One file per subcommand.
 //!
 //! In: the command line. Out: data on stdout, messages on stderr, and an exit code: 0 done, 1

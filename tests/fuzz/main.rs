@@ -1,7 +1,7 @@
 //! Feeds damaged input to the public parsers and expanders; those of streams and selectors are in
 //! this file. Private ones have a module `fuzz` in their crate: bodies and patches in `api`, the
 //! PROXY protocol in `ingress`, DNS in `agent`. `tests/run fuzz 10m` runs all of them longer.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test that does I/O")]
 
 mod caps;
 mod engine;

@@ -5,7 +5,7 @@
 //! the decisions to them. It uses neither Raft nor Git. [`Agent::start`] is the entry point.
 #![expect(
     clippy::disallowed_methods,
-    reason = "shell: runs containers and tools, reads the clock and the host, writes volumes"
+    reason = "I/O: runs containers and tools, reads the clock and the host, writes volumes"
 )]
 
 mod cleanup;

@@ -2,7 +2,7 @@
 //! `settings.c`.
 //!
 //! In: nothing. Out: [`Jemalloc`], which a program names as its global allocator. The settings are
-//! linked into every program that does so, wherever it is built. Never here: memory that a room
+//! linked into every program that does so, wherever it is built. Never here: memory that a crate
 //! manages itself.
 
 pub use tikv_jemallocator::Jemalloc;

@@ -1,6 +1,6 @@
 //! Feeds broken bytes to every decoder of requests: bodies, patches, tokens, paths, queries and
 //! headers. `tests/run fuzz 10m` takes longer.
-#![allow(clippy::disallowed_methods, reason = "a test of a shell")]
+#![allow(clippy::disallowed_methods, reason = "a test that does I/O")]
 
 #[path = "../../../tests/fuzz/engine.rs"]
 mod engine;

@@ -5,7 +5,7 @@
 //! command line calls this crate, which parses no arguments and prints nothing.
 #![expect(
     clippy::disallowed_methods,
-    reason = "shell: reads the clock and the host, reads and writes the process's files"
+    reason = "I/O: reads the clock and the host, reads and writes the process's files"
 )]
 
 pub mod address;

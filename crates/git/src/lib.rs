@@ -19,7 +19,7 @@
 //! in [`Mirror::deliver`], [`Mirror::promote`], [`Mirror::approve`] and [`Mirror::begin`].
 #![expect(
     clippy::disallowed_methods,
-    reason = "shell: deadlines of network calls, files of the mirror"
+    reason = "I/O: deadlines of network calls, files of the mirror"
 )]
 
 mod approve;

@@ -2,7 +2,7 @@
 //!
 //! In: the cluster's Ingresses, IngressClasses, Services and EndpointSlices, and the Secrets that
 //! Ingresses name. Out: [`Routes`], which decide how each request is handled ([`Decision`]).
-//! The room `ingress` carries the requests; this module never opens a socket. Routes never change:
+//! The crate `ingress` carries the requests; this module never opens a socket. Routes never change:
 //! requests can use the old routes while newer ones are computed.
 
 mod backends;

@@ -20,7 +20,7 @@
 //! | `body` | passes on bodies, and enforces their limits |
 //! | `workers` | runs the threads that serve connections |
 //! | `stream`, `pod_tls` | carry bytes to pods, also for the agent's probes and streams |
-#![expect(clippy::disallowed_methods, reason = "shell: opens sockets, reads the clock")]
+#![expect(clippy::disallowed_methods, reason = "I/O: opens sockets, reads the clock")]
 
 mod body;
 mod certificates;

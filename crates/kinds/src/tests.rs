@@ -1,4 +1,4 @@
-//! Compares the results of this room with recorded answers of Kubernetes 1.37.1 (`tests/oracle/`).
+//! Compares the results of this crate with recorded answers of Kubernetes 1.37.1 (`tests/oracle/`).
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -131,7 +131,7 @@ fn excused_fields(folder: &str, name: &str) -> Vec<String> {
     fields.iter().map(|f| f.as_str().unwrap().to_owned()).collect()
 }
 
-/// Removes the fields that State sets, not this room: identity and allocated addresses.
+/// Removes the fields that State sets, not this crate: identity and allocated addresses.
 fn normalise(ours: &Value, theirs: &mut Value) {
     for field in ["uid", "resourceVersion", "creationTimestamp"] {
         theirs["metadata"].as_object_mut().unwrap().remove(field);

@@ -1,6 +1,6 @@
 //! The common types of the cluster: keys, ids, time, quantities, selectors and objects.
 //!
-//! Everything here is a value. All other rooms use these types, and none of them defines such a
+//! Everything here is a value. All other crates use these types, and none of them defines such a
 //! type again.
 //!
 //! Glossary (one word for one thing, in code, metrics, status files and docs):

@@ -394,7 +394,7 @@ impl Object {
         gist.downcast_ref()
     }
 
-    /// Never inlined, so that rooms share it (see `reading`).
+    /// Never inlined, so that crates share it (see `reading`).
     #[inline(never)]
     fn typed<T>(&self, value: Option<&Value>) -> Option<&T>
     where

@@ -5,8 +5,8 @@
 //! are reported at the same time, and an error has its position. For the same reason, functions
 //! that are generic over the type do as little as possible themselves.
 //!
-//! An optimised build compiles a generic function again in each room that calls it, unless the
-//! function is never inlined: then rooms share the decoders that `kinds` has.
+//! An optimised build compiles a generic function again in each crate that calls it, unless the
+//! function is never inlined: then crates share the decoders that `kinds` has.
 
 use std::fmt;
 

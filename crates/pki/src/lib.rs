@@ -1,7 +1,4 @@
-#![expect(
-    clippy::disallowed_methods,
-    reason = "shell: reads and writes key files, reads the clock"
-)]
+#![expect(clippy::disallowed_methods, reason = "I/O: reads and writes key files, reads the clock")]
 //! Identities: the cluster's CA, the certificates that it signs, the key that signs tokens, tokens
 //! that identity providers have signed, and mutual TLS between all parts; also [`ask()`], with
 //! which every part sends its requests.

@@ -4,7 +4,7 @@
 //! In: proposals (bytes) from `server::leader_tasks::controller_manager` and from writes through
 //! the API, and the peers' messages over the streams that `server` accepts. Out: each committed
 //! entry, once and in order, to the one [`StateMachine`] that the log drives, and the machine's
-//! answer to the proposer. Only `server` calls this room: it starts a [`RaftNode`] and passes it
+//! answer to the proposer. Only `server` calls this crate: it starts a [`RaftNode`] and passes it
 //! accepted streams.
 //!
 //! The log never reads the content of an entry, never decides, never acknowledges an entry that a
@@ -15,13 +15,13 @@
 //! `record` and `recover` define the meaning of the bytes on disk (pure); `open`, `flush`, `log`,
 //! `meta`, `segments` and `snapshot` store them; `keys` encrypts them with the keys of a
 //! `key_file`, and `renewal` encrypts older data again; `machine` and `network` implement
-//! openraft's two interfaces; `node` is the interface for other rooms, and `start` creates it;
+//! openraft's two interfaces; `node` is the interface for other crates, and `start` creates it;
 //! `lead` chooses the leader, also by the `pace` of the disk; `salvage` reads the folder of a
 //! server that no majority is left for. The reason for a storage of our own:
 //! docs/adr/0004-raft-storage.md.
 #![expect(
     clippy::disallowed_methods,
-    reason = "shell: the log reads and writes its files, waits for peers and draws one node id"
+    reason = "I/O: the log reads and writes its files, waits for peers and draws one node id"
 )]
 
 mod disk;

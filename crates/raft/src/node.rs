@@ -1,4 +1,4 @@
-//! One server of the log: the interface for other rooms.
+//! One server of the log: the interface for other crates.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! openraft's types with the choices of this log. They are private to this room.
+//! openraft's types with the choices of this log. They are private to this crate.
 
 use std::{
     any::Any,

@@ -7,8 +7,8 @@
 //! cached by the paths that it requested. A [`Layout`] decides which of the two applies to a path.
 //! A [`Manifests`] combines the files of one commit, and replaces the changed files for the next
 //! commit ([`combine()`] does this in one step). [`prune_guard`] decides which objects may be
-//! deleted. This room never reads a disk or Git, and never panics on any bytes: a mistake in a file
-//! is a [`Problem`], not a failure.
+//! deleted. This crate never reads a disk or Git, and never panics on any bytes: a mistake in a
+//! file is a [`Problem`], not a failure.
 
 mod combine;
 pub mod edit;

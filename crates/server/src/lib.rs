@@ -1,6 +1,6 @@
 #![expect(
     clippy::disallowed_methods,
-    reason = "shell: reads the clock, draws ids, owns files and sockets"
+    reason = "I/O: reads the clock, draws ids, owns files and sockets"
 )]
 //! One control-plane replica: connects the Raft log, the API, the controllers and the GitOps sync.
 //!

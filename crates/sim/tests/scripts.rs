@@ -1,6 +1,6 @@
 //! All of the control plane's decisions in one thread: scripts with their recorded output, and
 //! random runs from seeds.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of a shell")]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test that does I/O")]
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-#![expect(clippy::disallowed_methods, reason = "shell: draws keys and nonces")]
+#![expect(clippy::disallowed_methods, reason = "I/O: draws keys and nonces")]
 //! Opens and makes sealed values, in the file format of SOPS with age keys.
 //!
 //! In: private keys ([`Keyring`]) and sealed data. Functions: verify the checksum of a sealed file

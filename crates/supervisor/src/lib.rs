@@ -1,4 +1,4 @@
-#![expect(clippy::disallowed_methods, reason = "shell: reads the failpoint, ends the process")]
+#![expect(clippy::disallowed_methods, reason = "I/O: reads the failpoint, ends the process")]
 //! Ends the process when a task panics that a server or an agent cannot work without.
 //!
 //! In: the long-running tasks and threads of `server`, `agent`, `raft`, `api` and `ingress`. Out:

@@ -175,7 +175,7 @@ pub(crate) fn plan_on(cluster: &mut Cluster, view: &View, inputs: &Inputs<'_>) -
         let preemption = preemption
             .get_or_insert_with(|| Preemption::of(view, disruption::budgets(view, inputs.now)));
         if let Some(room) = preemption.find_preemption(cluster, object) {
-            // Later pods in the queue must not take this room.
+            // Later pods in the queue must not take this crate.
             cluster.assume(object, &room.node);
             preempt(object, pod, &why, room, inputs.now, &mut plan);
             continue;
