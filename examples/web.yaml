@@ -1,4 +1,4 @@
-# Two nginx pods and one port on every node: http://127.0.0.1:30080. docs/tutorial.md uses this file.
+# Two nginx pods and one port on every node: http://127.0.0.1:30080. docs/getting-started/tutorial.md uses this file.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -140,10 +140,10 @@ fn documented_configuration_files_are_valid() {
     nothing(&violations);
 }
 
-/// Every test that `docs/guarantees.md` names exists.
+/// Every test that `docs/reference/guarantees.md` names exists.
 #[test]
 fn every_guarantee_names_an_existing_test() {
-    let rows = page("docs/guarantees.md");
+    let rows = page("docs/reference/guarantees.md");
     let rows: Vec<&str> = rows.lines().filter(|line| line.starts_with("| ")).collect();
     let shown = |row: &&str| row.trim_matches('|').split('|').nth(2).map(str::to_owned);
     let scripts = files("tests/scripts");
@@ -162,7 +162,9 @@ fn every_guarantee_names_an_existing_test() {
             violations.push(format!("no test: {row}"));
         }
         let gone = names.into_iter().filter(|name| !is_there(name));
-        violations.extend(gone.map(|name| format!("docs/guarantees.md: there is no test {name}")));
+        violations.extend(
+            gone.map(|name| format!("docs/reference/guarantees.md: there is no test {name}")),
+        );
     }
     assert!(rows.len() > 30, "{} rows", rows.len());
     nothing(&violations);

@@ -132,7 +132,8 @@ fn ca_and_key_rotation_causes_no_downtime() {
     w.ok(1, &["kubeconfig", "--user", "ann", "--dir", dir]);
 }
 
-/// The procedure of docs/disaster.md for a backup with keys that the nodes have dropped.
+/// The procedure of docs/operations/disaster-recovery.md for a backup with keys that the nodes have
+/// dropped.
 #[test]
 fn nodes_join_a_cluster_restored_from_before_a_key_replacement() {
     let test = "nodes_join_a_cluster_restored_from_before_a_key_replacement";

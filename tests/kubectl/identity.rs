@@ -95,7 +95,7 @@ async fn answer(
     stream.shutdown().await
 }
 
-/// A kubeconfig whose user gets a token from a program, as docs/kubectl.md has it.
+/// A kubeconfig whose user gets a token from a program, as docs/guides/kubectl.md has it.
 fn kubeconfig(dir: &Path, server: &Server, token: &str) -> std::path::PathBuf {
     let credential = json!({
         "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",

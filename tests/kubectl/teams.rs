@@ -1,5 +1,5 @@
-//! The recipe of `docs/teams.md` holds a team within its namespace. What needs a node is tested in
-//! `node`, `agent` and `ingress`.
+//! The recipe of `docs/operations/multi-tenancy.md` holds a team within its namespace. What needs a
+//! node is tested in `agent-core`, `agent` and `ingress`.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use super::{
     world::{World, git, kubectls},
 };
 
-const PAGE: &str = include_str!("../../docs/teams.md");
+const PAGE: &str = include_str!("../../docs/operations/multi-tenancy.md");
 
 /// The repository of the team in the recipe.
 const URL: &str = "https://git.example.org/shop.git";

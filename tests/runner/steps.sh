@@ -72,7 +72,7 @@ generated() {
   program || return 1
   local mainstay=$target/debug/mainstay page stale=0
   for page in metrics cli kinds configuration; do
-    "$mainstay" generate "$page" | diff -u "docs/$page.md" - || stale=1
+    "$mainstay" generate "$page" | diff -u "docs/reference/$page.md" - || stale=1
   done
   "$mainstay" generate schemas --to "$scratch/schemas" && diff -ru schemas "$scratch/schemas" ||
     stale=1

@@ -10,7 +10,7 @@ const STEP_MS_MIN: i64 = 2_000;
 /// Most steps that are remembered. A clock is set a few times in the life of a process.
 const STEPS_MAX: usize = 16;
 
-/// Seconds by which the clocks of two machines may differ (docs/machines.md).
+/// Seconds by which the clocks of two machines may differ (docs/getting-started/requirements.md).
 const SKEW_SECONDS_MAX: i64 = 60;
 
 impl Timestamp {

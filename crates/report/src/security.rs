@@ -94,7 +94,8 @@ fn unsigned(view: &View) -> Option<SecurityLine> {
     source.spec.verify.is_none().then(|| {
         let open = "whoever may push to the main branch changes everything that runs: commits need \
                     no signature";
-        let close = "set source.verify in server.yaml of each server (docs/trust.md)";
+        let close =
+            "set source.verify in server.yaml of each server (docs/operations/signed-commits.md)";
         SecurityLine::new("", open.to_owned(), close)
     })
 }
@@ -196,7 +197,7 @@ fn unlimited_sources(view: &View) -> Option<SecurityLine> {
     let names = named(sources.map(|(object, _)| object.key().name.to_string()).collect())?;
     let open =
         format!("whoever may push to the sources {names} can bind any role in their namespaces");
-    Some(SecurityLine::new("", open, "set spec.serviceAccount of each (docs/sources.md)"))
+    Some(SecurityLine::new("", open, "set spec.serviceAccount of each (docs/guides/sources.md)"))
 }
 
 fn unbound_seals(view: &View, needs_resealing: &dyn Fn(&Object) -> bool) -> Option<SecurityLine> {
@@ -236,7 +237,7 @@ fn stored_secrets(view: &View) -> Option<SecurityLine> {
     let count = secrets.count();
     (count > 0).then(|| {
         let open = format!("whoever reads a server's disk reads {count} Secrets in its log");
-        let close = "seal them in Git (docs/secrets.md), or keep the servers' folders on an \
+        let close = "seal them in Git (docs/guides/secrets.md), or keep the servers' folders on an \
                      encrypted disk";
         SecurityLine::new("1.2.27", open, close)
     })
@@ -255,7 +256,7 @@ fn closed_ingresses(view: &View) -> Option<SecurityLine> {
         named(view.list::<Ingress>(None).filter_map(|(object, _)| state(object)).collect())?;
     let open = format!("Ingresses have rules for access that are not enforced: {names}");
     let close = "`mainstay why` names the rule: replace it with one that is implemented \
-                 (docs/ingress.md)";
+                 (docs/guides/ingress.md)";
     Some(SecurityLine::new("", open, close))
 }
 
@@ -384,7 +385,7 @@ mod tests {
         }
         expect![[r#"
              whoever may push to the main branch changes everything that runs: commits need no signature
-                set source.verify in server.yaml of each server (docs/trust.md)
+                set source.verify in server.yaml of each server (docs/operations/signed-commits.md)
             5.1.1 administrators of everything by the ClusterRoleBindings ann
                 bind a role with what they need, or `admin` in their namespaces, and delete these
             5.1.3 roles that grant by `*` also what is added later: ClusterRole reader
@@ -394,7 +395,7 @@ mod tests {
              whoever reads the repository reads these Secrets: shop/key in apps/web.yaml
                 change their values, then `mainstay seal --in-place` their files
             1.2.27 whoever reads a server's disk reads 2 Secrets in its log
-                seal them in Git (docs/secrets.md), or keep the servers' folders on an encrypted disk
+                seal them in Git (docs/guides/secrets.md), or keep the servers' folders on an encrypted disk
             1.2.16 nobody can say later who did what: the server writes no audit log
                 set audit.file in server.yaml of each server
             5.2.1 whoever may create pods in shop can be root on the nodes

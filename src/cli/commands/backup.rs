@@ -126,7 +126,7 @@ pub(crate) fn restore(command: &Restore) -> Result<(), Error> {
     ));
     output::say(
         "nodes reconnect by themselves, unless `mainstay keys replace` ran after this backup was \
-         made: then join each node again (docs/disaster.md)",
+         made: then join each node again (docs/operations/disaster-recovery.md)",
     );
     if command.server.detach {
         let args: Vec<OsString> = vec!["server".into(), "--dir".into(), dir.clone().into()];

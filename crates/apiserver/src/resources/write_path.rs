@@ -1,14 +1,15 @@
 //! Decides the path of a write: into the log, or into Git.
 //!
-//! Git holds manifests; the log holds the fields that programs keep in an object (docs/writes.md).
-//! So a write that changes the manifest of an object becomes a commit, and so does a new object,
-//! unless its namespace says otherwise: `mainstay.io/writes: refuse` answers with the place to
-//! edit, `direct` writes objects that Git does not hold straight into the log. In every namespace
-//! the log takes changes outside the manifest ([`kinds::as_manifest()`]) and objects that belong to
-//! others: Pods, objects with an owner, objects that serve a program. Autoscalers change only
-//! counts that Git leaves open (docs/adr/0034-autoscalers.md). An object that Git creates and then
-//! leaves alone may be written by every user afterwards. Claims and volumes that no file holds stay
-//! in the cluster, and so does the binding of those that a file holds.
+//! Git holds manifests; the log holds the fields that programs keep in an object
+//! (docs/guides/kubectl-writes.md). So a write that changes the manifest of an object becomes a
+//! commit, and so does a new object, unless its namespace says otherwise: `mainstay.io/writes:
+//! refuse` answers with the place to edit, `direct` writes objects that Git does not hold straight
+//! into the log. In every namespace the log takes changes outside the manifest
+//! ([`kinds::as_manifest()`]) and objects that belong to others: Pods, objects with an owner,
+//! objects that serve a program. Autoscalers change only counts that Git leaves open
+//! (docs/adr/0034-autoscalers.md). An object that Git creates and then leaves alone may be written
+//! by every user afterwards. Claims and volumes that no file holds stay in the cluster, and so does
+//! the binding of those that a file holds.
 
 use k8s_openapi::{
     Resource as _,

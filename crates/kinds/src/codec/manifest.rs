@@ -4,7 +4,7 @@
 //! The manifest has `name`, `namespace`, `labels` and `annotations` of the metadata, and all fields
 //! other than metadata and status. Finalizers, owners, managedFields, annotations that programs
 //! write and all other metadata belong to the live object: commits neither hold nor remove them
-//! (docs/writes.md).
+//! (docs/guides/kubectl-writes.md).
 
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolume, Secret};
 use model::Object;
