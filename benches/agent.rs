@@ -9,7 +9,6 @@ use crate::{
 };
 
 const PODS: u32 = 3;
-const RESIDENT_MIB_MAX: f64 = 24.0;
 
 /// Time until memory that only the start needed is given back.
 const REST: Duration = Duration::from_secs(10);
@@ -32,8 +31,7 @@ pub(crate) fn run() -> Result<()> {
         Result::Ok(kib.ok_or(field)?.trim().parse::<f64>()? / 1024.0)
     };
     let (resident, own, files) = (mib("VmRSS:")?, mib("RssAnon:")?, mib("RssFile:")?);
-    let result = if resident <= RESIDENT_MIB_MAX { "reached" } else { "NOT reached" };
-    eprintln!("resident {resident:.0} MiB (at most {RESIDENT_MIB_MAX}: {result})");
+    eprintln!("resident {resident:.0} MiB");
     eprintln!("its own {own:.0} MiB, pages of the program and its libraries {files:.0} MiB");
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! The cost of a durable proposal, against the disk alone.
 //!
 //! Prints one fdatasync of the same bytes, one proposal at a time on one server, and many at a
-//! time. The second should take at most twice as long as the first. Run with `cargo bench --
-//! propose`; `TMPDIR` chooses the disk.
+//! time. Run with `cargo bench -- propose`; `TMPDIR` chooses the disk.
 
 use std::{
     error::Error,

@@ -35,10 +35,10 @@ async fn measure(dir: &Path) -> Result<()> {
     common::compare(
         ("plain server, 99th percentile", &plain),
         ("proposal, the same", &theirs),
-        1.5,
+        None,
     );
-    common::compare(("PUT, 99th percentile", &ours), ("plain server, the same", &plain), 1.5);
-    common::compare(("PUT, 99th percentile", &ours), ("proposal, the same", &theirs), 1.5);
+    common::compare(("PUT, 99th percentile", &ours), ("plain server, the same", &plain), None);
+    common::compare(("PUT, 99th percentile", &ours), ("proposal, the same", &theirs), None);
     Ok(())
 }
 

@@ -47,8 +47,8 @@ pub(crate) fn median(figures: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// Prints both sides in milliseconds and the median ratio of the pairs.
-pub(crate) fn compare(ours: (&str, &[f64]), theirs: (&str, &[f64]), most: f64) {
+/// Prints both sides in milliseconds and the median ratio of the pairs, with its target if any.
+pub(crate) fn compare(ours: (&str, &[f64]), theirs: (&str, &[f64]), most: impl Into<Option<f64>>) {
     for (name, figures) in [ours, theirs] {
         let all = figures.iter().fold(String::new(), |mut all, figure| {
             let _always_fits = write!(all, " {figure:.1}");
@@ -58,8 +58,10 @@ pub(crate) fn compare(ours: (&str, &[f64]), theirs: (&str, &[f64]), most: f64) {
     }
     let ratios: Vec<f64> = ours.1.iter().zip(theirs.1).map(|(a, b)| a / b).collect();
     let ratio = median(&ratios);
-    let result = if ratio <= most { "reached" } else { "NOT reached" };
-    eprintln!("{:48} {ratio:.2} (at most {most}: {result})\n", "ratio, median of the pairs");
+    let target = most.into().map_or_else(String::new, |most| {
+        format!(" (at most {most}: {})", if ratio <= most { "reached" } else { "NOT reached" })
+    });
+    eprintln!("{:48} {ratio:.2}{target}\n", "ratio, median of the pairs");
 }
 
 /// Prints the medians of two rates, and the median ratio of their pairs.
