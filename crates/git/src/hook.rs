@@ -25,7 +25,7 @@ pub enum HookMessage {
     Unsigned,
     /// The signature or token is wrong: answer 403.
     Forged,
-    /// The body is larger than [`HOOK_BYTES_MAX`]: answer 413.
+    /// The body is larger than [`HOOK_BYTES_MAX`]: answer 400.
     Oversized,
 }
 
