@@ -3,7 +3,7 @@
 //!
 //! The agents take such a cluster for a new one: they report their survivors, and get their
 //! assignments when the newest commit has been read and the controllers have nothing left to do
-//! ([`survivors`]). A survivor that State knows stays as it is. One that is newer than State
+//! ([`crate::survivors`]). A survivor that State knows stays as it is. One that is newer than State
 //! replaces a pod that the controllers create for it.
 
 use std::collections::BTreeSet;

@@ -217,7 +217,7 @@ pub enum ReadError {
 pub struct Digest {
     /// The index of the entry.
     pub index: u64,
-    /// The result of [`StateMachine::digest`](super::Machine::digest) after the entry.
+    /// The result of [`StateMachine::digest`](super::StateMachine::digest) after the entry.
     pub digest: u64,
 }
 

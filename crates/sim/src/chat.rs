@@ -1,4 +1,4 @@
-//! A chat that gets notices of commits, as [`lead`] says when.
+//! A chat that gets notices of commits, as [`leader`] says when.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The leader's work on the branches of the repository, as [`lead`] says.
+//! The leader's work on the branches of the repository, as [`leader`] says.
 
 use leader::PublishWork;
 use model::Timestamp;

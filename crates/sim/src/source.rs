@@ -1,4 +1,4 @@
-//! The leader's work for the sources that the cluster follows, as [`lead`] says.
+//! The leader's work for the sources that the cluster follows, as [`leader`] says.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,5 +1,5 @@
 //! The leader's work for writes through the API that become commits, and for `mainstay rollback`,
-//! as [`lead`] says.
+//! as [`leader`] says.
 
 use delivery::{
     freeze,

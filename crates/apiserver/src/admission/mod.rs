@@ -4,7 +4,8 @@
 //! is decoded, and adds fields that follow from State. [`validate`] runs on the object after its
 //! defaults and checks, and returns warnings and the amounts that a quota is charged. The write
 //! path calls both. Everything but [`webhooks`] is pure. The rules for every writer, controllers
-//! included, are in [`policy`]. Never here: whether a user may write at all (`authz`).
+//! included, are in [`admission`]. Never here: whether a user may write at all
+//! (`authz`).
 //!
 //! | rule | mutates | refuses |
 //! |---|---|---|
@@ -12,7 +13,7 @@
 //! | [`node`]: NodeRestriction | | yes |
 //! | escalation of roles (`authz`) | | yes |
 //! | [`validating`]: ValidatingAdmissionPolicies, of deletions too ([`validate_deletion`]) | | yes |
-//! | [`policy`], last, because it charges quotas | yes | yes |
+//! | [`admission`], last, because it charges quotas | yes | yes |
 //! | [`admission::mutating`]: MutatingAdmissionPolicies, by [`ask_mutating`] | yes | yes |
 //! | [`webhooks`]: other programs, asked by [`ask_mutating`] and [`ask_validating`] | yes | yes |
 

@@ -40,7 +40,7 @@ const NOTES: [&str; 7] = [
 const ORIGIN: [&str; 2] = ["mainstay.io/commit", "mainstay.io/source"];
 
 /// The annotation of objects that Helm creates and deletes around a release. An object in a file
-/// with this annotation is a hook of the commit ([`crate::mainstay_io::order()`]).
+/// with this annotation is a hook of the commit ([`crate::order()`]).
 const HELM_HOOK: &str = "helm.sh/hook";
 
 /// The type of the Secrets in which Helm stores its releases.
