@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # tests/run defines the variables.
-# The steps of tests/run other than `prepare` and `test`. Each returns 0 if it passed; `set -e` has
-# no effect in them.
+# The steps of tests/run other than `prepare` and `test`. Each returns 0 if it passed, and SKIPPED if
+# it cannot run here; `set -e` has no effect in them.
 
 fmt() { bounded cargo fmt --all -- --check; }
 
@@ -89,7 +89,7 @@ package() {
 quickstart() {
   if ! is_root; then
     say "  skipped: it starts containers and writes iptables rules, which needs root"
-    return 0
+    return "$SKIPPED"
   fi
   program || return 1
   MAINSTAY=$PWD/$target/debug/mainstay bounded tests/quickstart

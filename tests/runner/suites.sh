@@ -157,7 +157,7 @@ count_tests() {
 }
 
 # CI has root, Docker and the tools of `prepare`: a test that is skipped there for lack of one of them
-# has checked nothing. `fixture::skip` marks the skips that any machine may have.
+# has checked nothing. `testutil::skip` marks the skips that any machine may have.
 no_unexpected_skips() {
   local unexpected
   [ "${CI:-}" = true ] || return 0
