@@ -194,7 +194,7 @@ impl Guards {
 }
 
 impl Guards {
-    /// Audits a request whose handler authenticates by itself.
+    /// Audits a request whose handler does its own authentication.
     async fn record(&self, mut request: Request, next: Next) -> Response {
         let api = &self.0.0;
         let user = request.extensions().get::<Peer>().map_or_else(User::anonymous, User::of);

@@ -140,7 +140,7 @@ pub enum Tip {
 
 /// What becomes of the newest commit of a source with this spec.
 pub fn tip(view: &View, name: &str, spec: &GitSourceSpec, tip: &CommitId, now: Timestamp) -> Tip {
-    // Each unit syncs the tip by itself.
+    // Each unit syncs the tip independently.
     let is_known = !spec.is_by_unit() && !is_news(view, name, tip, now);
     if is_known || !source_policy::is_current(view, name, spec) {
         return Tip::Known;

@@ -115,7 +115,7 @@ mod tests {
             assert!(!notification.note(news));
         }
         assert_eq!((notification.next(), notification.next()), (Some(SyncScope::All), None));
-        assert!(notification.note(SyncScope::Branches), "and then it begins anew");
+        assert!(notification.note(SyncScope::Branches), "a later one starts a new sync");
         assert_eq!(notification.next(), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Judges whether a machine can be a node.
 //!
-//! In: what `agent::preflight` found on the machine. Out: findings, each with the line that mends
+//! In: what `agent::preflight` found on the machine. Out: findings, each with the line that fixes
 //! it. Called when an agent starts, and by `mainstay agent join --check`.
 
 use std::net::{IpAddr, SocketAddr};

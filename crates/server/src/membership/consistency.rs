@@ -101,7 +101,7 @@ mod tests {
         let why = reason_to_stop(&vec![peer(2, 9), peer(3, 9)]).unwrap();
         assert!(why.contains("10.0.0.2:6443 after entry 16"), "{why}");
         assert!(why.contains("2 of 3 servers"), "{why}");
-        assert!(reason_to_stop(&vec![peer(2, 9)]).is_some(), "of two that differ none goes on");
+        assert!(reason_to_stop(&vec![peer(2, 9)]).is_some(), "of two that differ, both stop");
     }
 
     #[tokio::test]

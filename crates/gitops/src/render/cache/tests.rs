@@ -309,7 +309,7 @@ fn kustomization_is_rendered_again_only_when_its_inputs_change() {
     assert_eq!((both.problems.len(), changed), (0, 2));
     let origin = world.state.view().origin(&key("ConfigMap/default/b-web")).unwrap();
     assert_eq!(origin.made_by.as_deref(), Some("envs/b/kustomization.yaml"));
-    // The kustomization gets another file name; a base is rendered by itself once no
+    // The kustomization gets another file name; a base is rendered separately once no
     // kustomization names it.
     world.commit(&[
         ("envs/a/kustomization.yaml", None),
